@@ -142,7 +142,7 @@ pub struct ServiceFootprint {
     /// When the cluster started the current run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Timestamp>,
-    /// The user of its processes, unless one of them runs as root.
+    /// The user of its unprivileged processes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// The programs, modules and configuration that it has read from the node's own disks.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The protocol of a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,6 +35,20 @@ impl Listener {
     /// Whether the two have the same protocol and port.
     pub fn has_port_of(&self, other: &Self) -> bool {
         self.transport == other.transport && self.address.port() == other.address.port()
+    }
+
+    /// Whether it can take the place of another node's listener, whose own address it cannot have.
+    pub fn can_replace(&self, other: &Self) -> bool {
+        self.has_port_of(other) && (other.address.ip().is_loopback() || !self.address.ip().is_loopback())
+    }
+
+    /// Whether it receives the packets for this address.
+    pub fn serves_address(&self, ip: IpAddr) -> bool {
+        self.conflicts_with(&Self {
+            address: (ip, self.address.port()).into(),
+            is_dual_stack: false,
+            ..*self
+        })
     }
 
     /// Whether binding one of the two fails while the other exists, unless both programs ask to share the port.

@@ -124,7 +124,7 @@ fn render_service_notes(service: &Service, virtual_ip: IpAddr) -> String {
                 .to_owned(),
         );
     }
-    if !service.listeners.is_empty() && !service.listeners.iter().any(|it| serves_address(it, virtual_ip)) {
+    if !service.listeners.is_empty() && !service.listeners.iter().any(|it| it.serves_address(virtual_ip)) {
         let addresses: BTreeSet<SocketAddr> =
             service.listeners.iter().map(|listener| listener.address).collect();
         let list = addresses.iter().take(4).map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -133,14 +133,6 @@ fn render_service_notes(service: &Service, virtual_ip: IpAddr) -> String {
         ));
     }
     notes.iter().map(|note| to_comment(note)).collect()
-}
-
-fn serves_address(listener: &Listener, ip: IpAddr) -> bool {
-    listener.conflicts_with(&Listener {
-        address: (ip, listener.address.port()).into(),
-        is_dual_stack: false,
-        ..*listener
-    })
 }
 
 fn render_health_check(service: &Service, name: &str, virtual_ip: IpAddr) -> String {
@@ -152,7 +144,7 @@ fn render_health_check(service: &Service, name: &str, virtual_ip: IpAddr) -> Str
             ip if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
             _ => return None,
         };
-        Some((!serves_address(listener, virtual_ip), listener.address.port(), ip))
+        Some((!listener.serves_address(virtual_ip), listener.address.port(), ip))
     };
     let tcp = service.listeners.iter().filter(|listener| listener.transport == Transport::Tcp);
     let Some((_, port, ip)) = tcp.filter_map(to_target).min() else {

@@ -198,11 +198,13 @@ async fn wait_for_listeners(needed: &BTreeSet<Listener>) -> Outcome {
                 return Outcome::failed(Failure::Generic, format!("cannot list the sockets: {error}"));
             }
         };
-        let is_missing = |needed: &&Listener| !open.iter().any(|socket| socket.listener.has_port_of(needed));
+        let is_missing = |needed: &&Listener| !open.iter().any(|socket| socket.listener.can_replace(needed));
         let Some(missing) = needed.iter().find(is_missing) else { return Outcome::done() };
         let failure = if began.elapsed() >= LISTEN_TIMEOUT { Failure::TimedOut } else { Failure::Generic };
         if failure == Failure::TimedOut || last_work.elapsed() >= IDLE_LISTEN_TIMEOUT {
-            return Outcome::failed(failure, format!("nothing listens on {missing}, unlike on the owner"));
+            let is_local = open.iter().any(|socket| socket.listener.has_port_of(missing));
+            let problem = if is_local { "only a loopback address has" } else { "nothing listens on" };
+            return Outcome::failed(failure, format!("{problem} {missing}, unlike on the owner"));
         }
         if !is_idle_for_an_interval().await {
             last_work = Instant::now();

@@ -13,6 +13,7 @@ use std::io;
 use std::ops::Bound;
 use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ use std::time::{Duration, Instant};
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// After this many events, the trace pauses for the rest of the period. An event takes about 10 µs.
-const EVENTS_PER_PERIOD_MAX: usize = 20_000;
+const EVENTS_PER_PERIOD_MAX: usize = 50_000;
 const BUDGET_PERIOD: Duration = Duration::from_secs(60);
 
 /// The uses that are kept for all cgroups together. Most belong to no service, and are never taken.
@@ -38,10 +39,12 @@ const IDLE_TIMEOUT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 /// The time of the latest use of each path, by the directory of the cgroup.
 type UsesByCgroup = BTreeMap<PathBuf, HashMap<(PathBuf, FileUse), Instant>>;
 
-/// A running trace. Its methods take a lock that a thread of normal priority holds.
+/// A running trace. Its reader has normal priority, so a real-time thread must not take its uses.
 #[derive(Debug)]
 pub struct FileTrace {
     uses: Arc<Mutex<UsesByCgroup>>,
+    /// The events of the current period.
+    event_count: Arc<AtomicUsize>,
     thread: Thread,
 }
 
@@ -49,6 +52,7 @@ struct TraceReader {
     events: Fanotify,
     dirs: Vec<PathBuf>,
     uses: Weak<Mutex<UsesByCgroup>>,
+    event_count: Arc<AtomicUsize>,
     /// The last known cgroup of each process, for the events that are read after its exit.
     cgroups: HashMap<i32, PathBuf>,
 }
@@ -62,10 +66,17 @@ impl FileTrace {
             | EventFFlags::O_LARGEFILE
             | EventFFlags::O_CLOEXEC;
         let (events, uses) = (Fanotify::init(flags, access)?, Arc::default());
-        let reader = TraceReader { events, dirs, uses: Arc::downgrade(&uses), cgroups: HashMap::new() };
+        let (event_count, cgroups) = (Arc::<AtomicUsize>::default(), HashMap::new());
+        let reader = TraceReader {
+            events,
+            dirs,
+            uses: Arc::downgrade(&uses),
+            event_count: event_count.clone(),
+            cgroups,
+        };
         reader.change_marks(MarkFlags::FAN_MARK_ADD)?;
         let thread = std::thread::Builder::new().name("file-trace".to_owned()).spawn(|| reader.run())?;
-        Ok(Self { uses, thread: thread.thread().clone() })
+        Ok(Self { uses, event_count, thread: thread.thread().clone() })
     }
 
     /// Whether the thread has ended after an error.
@@ -73,8 +84,9 @@ impl FileTrace {
         Arc::weak_count(&self.uses) == 0
     }
 
-    /// Ends a pause, because a service is about to read its files.
+    /// Renews the budget and ends a pause, because a service may be about to read its files. Takes no lock.
     pub fn resume(&self) {
+        self.event_count.store(0, Ordering::Relaxed);
         self.thread.unpark();
     }
 
@@ -109,15 +121,21 @@ impl TraceReader {
     /// Returns when the trace is dropped. [`FileTrace::has_failed`] shows an earlier end.
     fn run(mut self) -> io::Result<()> {
         while self.uses.strong_count() > 0 {
-            let (end, mut count) = (Instant::now() + BUDGET_PERIOD, 0);
-            while count < EVENTS_PER_PERIOD_MAX && Instant::now() < end && self.uses.strong_count() > 0 {
-                count += self.read_batch()?;
+            let (end, count) = (Instant::now() + BUDGET_PERIOD, self.event_count.clone());
+            let is_exhausted = || count.load(Ordering::Relaxed) >= EVENTS_PER_PERIOD_MAX;
+            count.store(0, Ordering::Relaxed);
+            while !is_exhausted() && Instant::now() < end && self.uses.strong_count() > 0 {
+                count.fetch_add(self.read_batch()?, Ordering::Relaxed);
             }
-            if count >= EVENTS_PER_PERIOD_MAX {
+            if is_exhausted() {
                 self.change_marks(MarkFlags::FAN_MARK_REMOVE)?;
                 // A queued event keeps its file and its mount in use.
                 while self.record_queued() > 0 {}
-                std::thread::park_timeout(end.saturating_duration_since(Instant::now()));
+                while is_exhausted()
+                    && let Some(left) = end.checked_duration_since(Instant::now())
+                {
+                    std::thread::park_timeout(left);
+                }
                 self.change_marks(MarkFlags::FAN_MARK_ADD)?;
             }
             self.cgroups = HashMap::new();

@@ -20,5 +20,5 @@ mod used_files;
 pub use cgroups::ServiceCgroups;
 pub use file_trace::FileTrace;
 pub use namespaces::{find_private_network, run_in_network};
-pub use processes::ProcessScan;
+pub use processes::{ProcessScan, ProcessStart};
 pub use used_files::{FileUse, UsedFiles, replace_bytecode_with_source};

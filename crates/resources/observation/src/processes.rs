@@ -36,6 +36,15 @@ pub struct ProcessScan {
     pub(crate) declared_dirs: BTreeSet<PathBuf>,
 }
 
+/// All that is known about the start of a service if that was not traced.
+#[derive(Debug)]
+pub struct ProcessStart {
+    /// The files that its processes have mapped, or that their command lines name.
+    pub files: Vec<(PathBuf, FileUse)>,
+    /// One line for each process.
+    pub command_lines: String,
+}
+
 impl ProcessScan {
     /// Scans these processes. One that exits meanwhile is skipped.
     pub fn read(pids: &[i32]) -> io::Result<Self> {
@@ -51,9 +60,15 @@ impl ProcessScan {
         Ok(scan)
     }
 
-    /// The user of the processes, if they all have the same and it is not root.
+    /// The user of the processes that do not run as root, if they all have the same.
     pub fn find_unprivileged_user(&self) -> Option<u32> {
-        self.user_ids.first().copied().filter(|id| *id != 0 && self.user_ids.len() == 1)
+        let mut others = self.user_ids.iter().copied().filter(|id| *id != 0);
+        others.next().filter(|_| others.next().is_none())
+    }
+
+    /// Whether one of the processes runs as root.
+    pub fn has_root_process(&self) -> bool {
+        self.user_ids.contains(&0)
     }
 
     /// The files that are open for writing.
@@ -61,10 +76,9 @@ impl ProcessScan {
         self.written_files.iter().map(|path| (path.clone(), FileUse::Written))
     }
 
-    /// The files that the first of these processes have mapped, or that their command lines name. They are all that is
-    /// known of a service whose start was not traced.
-    pub fn list_start_files(pids: &[i32]) -> io::Result<Vec<(PathBuf, FileUse)>> {
-        let mut files = Vec::new();
+    /// Reads the memory maps and the command lines of the first of these processes.
+    pub fn read_start(pids: &[i32]) -> io::Result<ProcessStart> {
+        let (mut files, mut command_lines) = (Vec::new(), String::new());
         for pid in pids.iter().take(MAPPED_PROCESSES_MAX) {
             let read = |name| match kernel::read_bytes(format!("/proc/{pid}/{name}")) {
                 Err(_) if has_exited(*pid)? => Ok(String::new()),
@@ -79,8 +93,9 @@ impl ProcessScan {
             files.extend(words.map(|(index, word)| {
                 (word.into(), if index < 2 { FileUse::Started } else { FileUse::Read })
             }));
+            command_lines += &format!("{arguments}\n");
         }
-        Ok(files)
+        Ok(ProcessStart { files, command_lines })
     }
 
     fn add_descriptors(&mut self, process_dir: &Path) -> io::Result<()> {

@@ -95,6 +95,8 @@ pub struct Completed {
     pub progress: Progress,
     /// The parts of the node that the result depends on.
     pub footprint: Arc<Footprint>,
+    /// The owner's listeners, as they were known when it began.
+    pub awaited_listeners: BTreeSet<Listener>,
 }
 
 #[derive(Debug, Default)]
@@ -367,19 +369,21 @@ impl Ledger {
         group: &GroupName,
         listeners: BTreeSet<Listener>,
     ) -> bool {
-        let Some(entry) = self.groups.get_mut(group).filter(|it| it.owner_listeners != listeners) else {
-            return false;
-        };
-        // A drill records only its TCP listeners.
-        let lacks_port = |drill: &Completed| {
-            let mut needed = listeners.iter().filter(|it| it.transport == Transport::Tcp);
-            needed.any(|needed| !drill.footprint.listeners.iter().any(|it| it.has_port_of(needed)))
-        };
-        let is_void = match entry.finding.as_ref().map(|finding| finding.verdict) {
-            Some(StandbyVerdict::Passed) => entry.current.as_ref().is_some_and(lacks_port),
-            Some(StandbyVerdict::Partial) => !entry.owner_listeners.is_subset(&listeners),
-            _ => false,
-        };
+        let Some(entry) = self.groups.get_mut(group) else { return false };
+        let is_void = entry.current.as_ref().zip(entry.finding.as_ref()).is_some_and(|(drill, finding)| {
+            // A drill records only its TCP listeners.
+            let mut new =
+                listeners.difference(&drill.awaited_listeners).filter(|it| it.transport == Transport::Tcp);
+            match finding.verdict {
+                StandbyVerdict::Passed => {
+                    new.any(|new| !drill.footprint.listeners.iter().any(|it| it.can_replace(new)))
+                }
+                StandbyVerdict::Partial => {
+                    !listeners.is_empty() && !drill.awaited_listeners.is_subset(&listeners)
+                }
+                _ => false,
+            }
+        });
         entry.owner_listeners = listeners;
         if is_void {
             self.invalidate(now, group);

@@ -144,7 +144,11 @@ impl Standby {
     }
 
     fn record(&mut self, second: u64, verdict: StandbyVerdict) -> Arc<Footprint> {
-        let completed = Completed { progress: progress(1, false), footprint: Arc::default() };
+        let completed = Completed {
+            progress: progress(1, false),
+            footprint: Arc::default(),
+            awaited_listeners: [].into(),
+        };
         let finding = Finding { verdict, at: Timestamp::default(), reason: String::new() };
         self.ledger.record(at(second), &self.web, finding, Some(completed.clone()));
         completed.footprint
@@ -393,7 +397,16 @@ fn new_port_of_the_owner_voids_a_pass_that_did_not_open_it() {
     let listener = resource_api::listener::Listener::from_tcp_address(([0; 4], 80).into());
     standby.ledger.set_owner_listeners(at(20), &standby.web.name, [listener].into());
     assert_eq!((standby.verdict(), standby.due_second()), (Some(StandbyVerdict::Outdated), Some(20)));
+    // This drill had begun before the port was known.
     standby.record(21, StandbyVerdict::Passed);
-    standby.ledger.set_owner_listeners(at(26), &standby.web.name, [listener].into());
-    assert_eq!(standby.verdict(), Some(StandbyVerdict::Passed));
+    assert!(standby.ledger.set_owner_listeners(at(26), &standby.web.name, [listener].into()));
+    let finding =
+        Finding { verdict: StandbyVerdict::Passed, at: Timestamp::default(), reason: String::new() };
+    let drill = Completed {
+        progress: progress(1, false),
+        footprint: Arc::default(),
+        awaited_listeners: [listener].into(),
+    };
+    standby.ledger.record(at(28), &standby.web, finding, Some(drill));
+    assert!(!standby.ledger.set_owner_listeners(at(32), &standby.web.name, [listener].into()));
 }

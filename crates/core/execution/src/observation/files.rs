@@ -13,7 +13,7 @@ pub struct UsedFile {
     /// The package that has installed it. Only the owner looks that up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub package: Option<PackageVersion>,
-    /// False if the permissions deny the service's user access.
+    /// False if the permissions deny the service's user access. On the owner, also if that user need not have it.
     pub is_readable: bool,
 }
 

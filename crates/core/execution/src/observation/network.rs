@@ -1,6 +1,7 @@
 //! Selects the backends of a service, and compares what its owner and a standby can reach.
 
 use crate::drill::faults::{FaultKind, NoteKind};
+use resource_api::listener::{Listener, Transport};
 use resource_api::probe::ProbeResult;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -50,7 +51,7 @@ impl BackendWatch {
     }
 }
 
-/// The first private addresses with a port in a configuration file, outside comments. Samples miss a backend whose
+/// The first private addresses with a port in a configuration file or a command line, outside comments. Samples miss a backend whose
 /// connections are brief.
 pub fn find_named_backends(text: &str) -> BTreeSet<SocketAddr> {
     let lines =
@@ -58,7 +59,9 @@ pub fn find_named_backends(text: &str) -> BTreeSet<SocketAddr> {
     let settings = lines.filter_map(|line| line.split('#').next());
     let words =
         settings.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && !".:[]".contains(c)));
-    let addresses = words.filter_map(|word| word.parse::<SocketAddr>().ok());
+    // A word may have a prefix, as in `tcp:10.0.0.5:80`.
+    let addresses = words
+        .filter_map(|word| word.parse::<SocketAddr>().ok().or_else(|| word.split_once(':')?.1.parse().ok()));
     select_backends(addresses.filter(|address| is_private(address.ip()) && address.port() != 0))
 }
 
@@ -100,6 +103,24 @@ pub fn compare_backend(
     })
 }
 
+/// Corrects the result for one of the owner's ports by its TCP listeners, each with the number of connections that wait.
+pub fn interpret_owner_probe(
+    target: SocketAddr,
+    result: ProbeResult,
+    listeners: &[(Listener, u32)],
+) -> ProbeResult {
+    let on_port = || listeners.iter().filter(|(listener, _)| listener.address.port() == target.port());
+    match result {
+        // The kernel drops a SYN if the queue is full.
+        ProbeResult::Filtered if on_port().any(|(_, waiting)| *waiting > 0) => ProbeResult::Unknown,
+        // Only a firewall resets a connection to a listener.
+        ProbeResult::Closed if on_port().any(|(it, _)| it.serves_address(target.ip())) => {
+            ProbeResult::Filtered
+        }
+        result => result,
+    }
+}
+
 /// Describes a port whose packets reach only one of the owner and this node. A reset shows that they do.
 pub fn compare_port(
     port: u16,
@@ -117,6 +138,15 @@ pub fn compare_port(
         )),
         _ => None,
     }
+}
+
+/// Describes the TCP listeners of a group if none of them is on one of its virtual IPs. A proxy or a NAT rule may still
+/// bring clients to them, so that is no alarm.
+pub fn describe_unserved_address(listeners: &[Listener], virtual_ips: &BTreeSet<IpAddr>) -> Option<String> {
+    let first = listeners.iter().find(|listener| listener.transport == Transport::Tcp)?;
+    let is_served = |ip: &IpAddr| listeners.iter().any(|listener| listener.serves_address(*ip));
+    let ip = virtual_ips.first().filter(|_| !virtual_ips.iter().any(is_served))?;
+    Some(format!("clients may not reach it: on the owner, it listens on {}, but not on {ip}", first.address))
 }
 
 /// The index of the node's address that is probably on the network of the clients.
@@ -158,7 +188,7 @@ mod tests {
     fn configuration_names_backends_outside_comments() {
         let text = "server a 10.0.0.5:80 check # was 10.0.0.4:80\n; 10.0.0.3:80\n  // 10.0.0.2:80\n\
                     url = 'postgres://shop:secret@[fd00::5]:5432/shop'\nproxy_pass http://192.0.2.1:80;\n\
-                    version 10.0.0.9\nbind 10.0.0.8:0\n/usr/bin/proxy --to=10.0.0.7:81";
+                    version 10.0.0.9\nbind 10.0.0.8:0\n/usr/bin/proxy --to=TCP:10.0.0.7:81";
         assert_eq!(find_named_backends(text), addresses(&["10.0.0.5:80", "[fd00::5]:5432", "10.0.0.7:81"]));
     }
 
@@ -176,6 +206,28 @@ mod tests {
         assert_eq!([(Open, Filtered), (Closed, Filtered)].map(judge), [mismatch; 2]);
         assert_eq!(judge((Filtered, Closed)), Some(OWNER_BLOCKED));
         assert_eq!([(Open, Closed), (Filtered, Filtered), (Open, Unknown)].map(judge), [None; 3]);
+    }
+
+    #[test]
+    fn full_queue_is_no_firewall_but_a_reset_from_a_listening_port_is() {
+        let interpret = |result, address: &str, waiting| {
+            let listeners = [(Listener::from_tcp_address(address.parse().unwrap()), waiting)];
+            interpret_owner_probe("10.0.0.1:80".parse().unwrap(), result, &listeners)
+        };
+        assert_eq!([0, 9].map(|waiting| interpret(Filtered, "0.0.0.0:80", waiting)), [Filtered, Unknown]);
+        assert_eq!(["0.0.0.0:80", "10.0.0.100:80"].map(|it| interpret(Closed, it, 0)), [Filtered, Closed]);
+    }
+
+    #[test]
+    fn virtual_ip_without_a_listener_is_named() {
+        let is_named = |listeners: &[&str]| {
+            let listeners = Vec::from_iter(addresses(listeners).into_iter().map(Listener::from_tcp_address));
+            describe_unserved_address(&listeners, &["10.0.0.100".parse().unwrap()].into()).is_some()
+        };
+        assert!(is_named(&["127.0.0.1:80", "10.0.0.1:80"]));
+        assert!(
+            !is_named(&[]) && !is_named(&["127.0.0.1:80", "0.0.0.0:81"]) && !is_named(&["10.0.0.100:80"])
+        );
     }
 
     #[test]

@@ -12,6 +12,7 @@ use execution::drill::faults::{Fault, FaultKind, NoteKind};
 use execution::drill::ledger::{Ledger, is_possible_owner};
 use execution::drill::requirements::{GroupChecks, ResourceChecks};
 use execution::observation::ServiceFootprint;
+use execution::observation::network::describe_unserved_address;
 use model::desired::{ClusterSpec, DrillPolicy};
 use model::stored::ClusterState;
 use model::{GroupName, Moment, NodeId};
@@ -118,6 +119,7 @@ pub(super) async fn check_groups(drills: &Arc<Drills>, urgency: Urgency) {
                 round.add(checks, resource, found.map(Arc::as_ref), *has_command);
                 round.add_listeners(resource, footprints.get(&runtime_id(&of_state, group, resource)));
             }
+            round.note_unserved_address(checks);
             round
         };
         let mut rounds: Vec<Round> = plan.groups.iter().map(round).collect();
@@ -219,6 +221,20 @@ impl Round {
         self.requirements
             .extend(footprint.listeners.iter().map(|it| (Requirement::Port(*it), fault.clone())));
         self.listeners.extend(footprint.listeners.iter().filter(|_| resource.step.is_some()));
+    }
+
+    /// Call this after all listeners have been added.
+    fn note_unserved_address(&mut self, checks: &GroupChecks) {
+        let ports = self.requirements.iter().filter_map(|(requirement, fault)| match requirement {
+            Requirement::Port(listener) => Some((*listener, fault)),
+            _ => None,
+        });
+        let (listeners, faults): (Vec<Listener>, Vec<&Fault>) = ports.unzip();
+        if let Some((text, fault)) =
+            describe_unserved_address(&listeners, &checks.virtual_ips).zip(faults.first())
+        {
+            self.faults.push(Fault { kind: FaultKind::Note(NoteKind::Unknown), text, ..(*fault).clone() });
+        }
     }
 
     /// A drill `command` that passes disproves only that an older file does harm.

@@ -111,9 +111,10 @@ pub(crate) fn drill_alarms(state: &ClusterState, report: &Report) -> Vec<Alarm> 
                     "in group {name}, {text}; copy it, or run `steadfast drill {name} --node {node} --accept`"
                 ),
             ),
-            NoteKind::Expiry => {
-                (events::PublishedCertificateExpiring::ENTRY, format!("in group {name}, {text}; renew it"))
-            }
+            NoteKind::Expiry => (
+                events::PublishedCertificateExpiring::ENTRY,
+                format!("in group {name}, {text}; renew it, and reload the service on its owner"),
+            ),
             NoteKind::OwnerBlocked => {
                 (events::OwnerBlocked::ENTRY, format!("group {name} may not serve its clients: {text}"))
             }

@@ -17,7 +17,9 @@ use model::stored::ClusterState;
 use model::{GroupName, NodeId};
 use node_data::clock;
 use resource_api::drill::{DrillFiles, DrillPlan, DrillResult, DrillStep};
+use resource_api::listener::Listener;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -279,6 +281,13 @@ struct Drill<'a> {
 type Judged = Option<(Examination, Option<Completed>)>;
 
 impl Drill<'_> {
+    fn awaited_listeners(self) -> BTreeSet<Listener> {
+        match self.plan.steps.last() {
+            Some(DrillStep::Listeners(listeners)) => listeners.clone(),
+            _ => BTreeSet::new(),
+        }
+    }
+
     /// `control_ms` limits each start of a control.
     async fn judge(self, result: Result<DrillResult, DrillError>, control_ms: u64) -> Judged {
         let result = match result {
@@ -305,7 +314,11 @@ impl Drill<'_> {
             }
         };
         let progress = Progress { steps: progress.steps.min(count_start_steps(self.plan)), ..progress };
-        let completed = Completed { progress, footprint: result.footprint.into() };
+        let completed = Completed {
+            progress,
+            footprint: result.footprint.into(),
+            awaited_listeners: self.awaited_listeners(),
+        };
         Some((Examination::new(verdict, reason, result.output), Some(completed)))
     }
 
@@ -350,10 +363,7 @@ impl Drill<'_> {
             steps: progress.steps + 1,
             is_requested: urgency == Urgency::Requested,
             timeout_ms: control_ms,
-            listeners: match self.plan.steps.last() {
-                Some(DrillStep::Listeners(listeners)) => listeners.clone(),
-                _ => Default::default(),
-            },
+            listeners: self.awaited_listeners(),
         };
         let (control, digests) = (find_control(&drills.node, group, &request).await, result.digests.clone());
         let best = open_books(drills).await.ledger.history_of(group).and_then(|history| {

@@ -10,7 +10,9 @@ use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use execution::drill::faults::{Fault, FaultKind, NoteKind};
 use execution::drill::requirements::GroupChecks;
-use execution::observation::network::{compare_backend, compare_port, is_private, select_client_network};
+use execution::observation::network::{
+    compare_backend, compare_port, interpret_owner_probe, is_private, select_client_network,
+};
 use execution::observation::{OBSERVATION_PROTOCOL, ServiceFootprint};
 use model::desired::ExclusiveClaim;
 use model::stored::ClusterState;
@@ -19,17 +21,26 @@ use netlink::route::{self, Address};
 use node_data::clock;
 use nonpoison::Mutex;
 use observation::probes::probe_all;
-use resource_api::listener::Transport;
+use resource_api::listener::{Listener, Transport};
 use resource_api::probe::ProbeResult;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Probes these addresses from the peer, and returns the results in their order. Since protocol 5.
-pub const PROBES: PeerEndpoint<Peer, Vec<SocketAddr>, Vec<ProbeResult>> =
-    PeerEndpoint::new("/peer/v1/probes");
+/// The view of an owner.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct OwnerProbes {
+    /// In the order of the request.
+    results: Vec<ProbeResult>,
+    /// The owner's TCP listeners, each with the number of connections that wait.
+    listeners: Vec<(Listener, u32)>,
+}
+
+/// Probes these addresses from the peer. Since protocol 5.
+pub const PROBES: PeerEndpoint<Peer, Vec<SocketAddr>, OwnerProbes> = PeerEndpoint::new("/peer/v1/probes");
 
 /// The interval at which new targets are probed.
 const POLL_INTERVAL: Duration = Duration::from_secs(6);
@@ -225,13 +236,17 @@ async fn compare_with_owner(
         Target::Backend(address) | Target::Port { on_this_node: address, .. } => address,
     };
     let targets = Vec::from_iter(checks.iter().map(owners_target).collect::<BTreeSet<_>>());
-    let results = node.call(owner, PROBES, &targets, PEER_TIMEOUT).await.ok()?;
+    let OwnerProbes { results, listeners } = node.call(owner, PROBES, &targets, PEER_TIMEOUT).await.ok()?;
     let from_owner = BTreeMap::from_iter(targets.into_iter().zip(results));
     let compare = |check: &Check| {
         let owners = *from_owner.get(&owners_target(check))?;
         let (kind, text) = match check.target {
             Target::Backend(backend) => compare_backend(backend, owners, from_here(check)),
-            Target::Port { on_owner, .. } => compare_port(on_owner.port(), from_here(check), owners),
+            Target::Port { on_owner, .. } => compare_port(
+                on_owner.port(),
+                interpret_owner_probe(on_owner, from_here(check), &listeners),
+                owners,
+            ),
         }?;
         Some(to_fault(check, kind, text))
     };
@@ -242,7 +257,7 @@ async fn compare_with_owner(
 pub async fn probe_for_standby(
     drills: &Drills,
     mut targets: Vec<SocketAddr>,
-) -> Result<Vec<ProbeResult>, DatabaseClosed> {
+) -> Result<OwnerProbes, DatabaseClosed> {
     let state = drills.node.state()?;
     let probe = move || {
         let is_member =
@@ -257,11 +272,14 @@ pub async fn probe_for_standby(
             let probe = probes.get(target).filter(|probe| probe.source.is_none_or(is_comparable));
             probe.map_or(ProbeResult::Unknown, |probe| probe.result)
         };
-        io::Result::Ok(targets.iter().map(result_of).collect())
+        let sockets =
+            observation::sockets::list_bound()?.into_iter().map(|socket| (socket.listener, socket.backlog));
+        let listeners = sockets.filter(|(listener, _)| listener.transport == Transport::Tcp).collect();
+        io::Result::Ok(OwnerProbes { results: targets.iter().map(result_of).collect(), listeners })
     };
     Ok(off_thread(probe).await.unwrap_or_else(|error| {
         tracing::warn!(%error, "could not probe the ports of a standby");
-        Vec::new()
+        OwnerProbes::default()
     }))
 }
 
@@ -284,3 +302,6 @@ fn list_movable_addresses(state: &ClusterState) -> io::Result<BTreeSet<IpAddr>> 
         .chain(virtual_ips)
         .collect())
 }
+
+#[cfg(test)]
+crate::golden::formats!("drill-probes": OwnerProbes);

@@ -91,6 +91,8 @@ impl Observer {
         if previous == self.followed {
             return;
         }
+        // A start, a reload and a publication each change one of the two.
+        self.trace.iter().for_each(FileTrace::resume);
         let has_new_revision = previous.is_none_or(|(revision, _)| revision != state.revision);
         if has_new_revision {
             footprints::discard_outdated(running, state);
@@ -108,7 +110,6 @@ impl Observer {
                     service
                 }
                 None => {
-                    self.trace.iter().for_each(FileTrace::resume);
                     let earlier = footprints.get(&id).map(Arc::as_ref);
                     ObservedService::new(now, current, footprint_version(state, &id), earlier)
                 }

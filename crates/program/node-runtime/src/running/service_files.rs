@@ -29,9 +29,17 @@ pub(super) struct ServiceUsage {
     /// The version of the footprint.
     pub(super) version: u64,
     pub(super) started_at: Option<Timestamp>,
-    pub(super) user_id: Option<u32>,
+    pub(super) user: Option<ServiceUser>,
     pub(super) paths: BTreeSet<PathBuf>,
     pub(super) backends: BTreeSet<SocketAddr>,
+}
+
+/// The user of a service's unprivileged processes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ServiceUser {
+    pub(super) id: u32,
+    /// Whether another of its processes runs as root. That is the one which reads the configuration.
+    pub(super) has_root_parent: bool,
 }
 
 type UsageByResource = BTreeMap<ResourceId, Arc<ServiceUsage>>;
@@ -78,7 +86,7 @@ fn describe_changes(
     let mut user_names = BTreeMap::new();
     let mut changes = Vec::new();
     for (id, usage) in usage {
-        let user = usage.user_id.and_then(|uid| {
+        let user = usage.user.and_then(|ServiceUser { id: uid, .. }| {
             user_names.entry(uid).or_insert_with(|| process::find_local_user_name(uid)).clone()
         });
         let listeners = known.get(id).map(|it| it.listeners.clone()).unwrap_or_default();
@@ -107,7 +115,8 @@ fn describe_usage(pass: &mut FilePass<'_>, usage: &ServiceUsage, user: Option<St
             false => Arc::default(),
         };
         named.extend(&content.backends);
-        let is_readable = pass.is_readable(path, user.as_deref());
+        let is_read_by_root = is_configuration && usage.user.is_some_and(|user| user.has_root_parent);
+        let is_readable = !is_read_by_root && pass.is_readable(path, user.as_deref());
         let content = content.compared.clone().unwrap_or(FileContent::Other);
         files.insert(path.clone(), UsedFile { content, package: facts.package, is_readable });
     }

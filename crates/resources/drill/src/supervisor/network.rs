@@ -96,6 +96,10 @@ impl NodeNetwork {
                 .request(&request.with_string(IFLA_IFNAME, &link.name).with_nested(IFLA_LINKINFO, &kind));
         }
         let created = route::list_links(&mut socket)?;
+        // An interface has a carrier only while its peer is up. A DHCP server skips one without.
+        for peer in created.iter().filter(|link| !link.is_up && link.name.starts_with("veth")) {
+            socket.request(&Message::new(route::RTM_NEWLINK, 0, &link_header(peer.index)))?;
+        }
         for address in &self.addresses {
             let original = self.links.iter().find(|link| link.index == address.index);
             let _ = match original.and_then(|original| created.iter().find(|link| link.name == original.name))

@@ -124,7 +124,7 @@ pub(super) async fn handle_probes(
     State(drills): State<Arc<Drills>>,
     _: Peer,
     Body(targets): Body<Vec<std::net::SocketAddr>>,
-) -> ApiResult<Vec<resource_api::probe::ProbeResult>> {
+) -> ApiResult<node_runtime::drills::probes::OwnerProbes> {
     Ok(Json(node_runtime::drills::probes::probe_for_standby(&drills, targets).await?))
 }
 

@@ -1,7 +1,7 @@
 //! Collects the files and the backends that one run of a service uses.
 
-use crate::running::service_files::ServiceUsage;
-use execution::observation::network::BackendWatch;
+use crate::running::service_files::{ServiceUsage, ServiceUser};
+use execution::observation::network::{BackendWatch, find_named_backends};
 use execution::observation::{Origin, ServiceFootprint};
 use model::Timestamp;
 use node_data::clock;
@@ -20,9 +20,9 @@ pub(super) struct UsageWatch {
     started_at: Option<Timestamp>,
     files: UsedFiles,
     backends: BackendWatch,
-    user_id: Option<u32>,
-    /// Whether the memory maps and the command lines have been read.
-    has_start_files: bool,
+    user: Option<ServiceUser>,
+    /// The backends that the command lines name; `None` until those have been read.
+    named_backends: Option<BTreeSet<SocketAddr>>,
     has_changed: bool,
 }
 
@@ -39,7 +39,7 @@ impl UsageWatch {
         };
         let (now, backends) = (Instant::now(), BackendWatch::default());
         let began = now.checked_sub(START_NOTICE_DELAY).unwrap_or(now);
-        Self { began, started_at, files, backends, user_id: None, has_start_files: false, has_changed: true }
+        Self { began, started_at, files, backends, user: None, named_backends: None, has_changed: true }
     }
 
     pub(super) fn mark_changed(&mut self) {
@@ -52,13 +52,16 @@ impl UsageWatch {
     }
 
     pub(super) fn record_processes(&mut self, pids: &[i32], scan: &ProcessScan) -> io::Result<()> {
-        if !self.has_start_files && !pids.is_empty() {
-            self.has_changed |= self.files.add_uses(ProcessScan::list_start_files(pids)?);
-            self.has_start_files = true;
+        if self.named_backends.is_none() && !pids.is_empty() {
+            let start = ProcessScan::read_start(pids)?;
+            self.files.add_uses(start.files);
+            (self.named_backends, self.has_changed) = (Some(find_named_backends(&start.command_lines)), true);
         }
-        let user_id = scan.find_unprivileged_user();
-        self.has_changed |= self.files.add_uses(scan.list_writes()) || user_id != self.user_id;
-        self.user_id = user_id;
+        let user = scan
+            .find_unprivileged_user()
+            .map(|id| ServiceUser { id, has_root_parent: scan.has_root_process() });
+        self.has_changed |= self.files.add_uses(scan.list_writes()) || user != self.user;
+        self.user = user;
         Ok(())
     }
 
@@ -72,9 +75,15 @@ impl UsageWatch {
         std::mem::take(&mut self.has_changed).then(|| ServiceUsage {
             version,
             started_at: self.started_at,
-            user_id: self.user_id,
+            user: self.user,
             paths: self.files.list_needed(),
-            backends: self.backends.list_backends(),
+            backends: self
+                .named_backends
+                .iter()
+                .flatten()
+                .copied()
+                .chain(self.backends.list_backends())
+                .collect(),
         })
     }
 }

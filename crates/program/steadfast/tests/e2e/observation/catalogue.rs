@@ -224,7 +224,7 @@ impl<'c> Deployment<'c> {
     fn check_hang(&self, owner: Node<'c>) -> Node<'c> {
         let group = if self.recipe.adopt.is_none() { "server" } else { "web" };
         let pids = format!(
-            "find /sys/fs/cgroup -name cgroup.procs \\( -path '*-{group}*' -o -path '*/{group}.*' -o -path '*/rsyslog*' \\) -exec cat {{}} +"
+            "find /sys/fs/cgroup -name cgroup.procs \\( -path '*[/-]{group}*' -o -path '*/rsyslog*' \\) -exec cat {{}} +"
         );
         owner.sh(&format!("kill -STOP $({pids})"));
         let observer = self.other_than(owner);
@@ -399,6 +399,12 @@ fn adoption_restarts_nothing_and_refuses_bad_input() {
         return;
     };
     assert!(n1.sh("systemctl show -P ControlGroup nginx").contains("system.slice"));
+    n1.sh(&format!("rm -r {}/nginx.service.d; systemctl daemon-reload", Init::UNITS));
+    n1.ok("resource restart web/nginx");
+    assert!(
+        n1.sh("systemctl show -P ControlGroup nginx").contains("steadfast"),
+        "a start restores the drop-in"
+    );
     n2.run("adopt nginx --address 10.99.0.100/24").refused(&["it is not running"]);
     for (arguments, words) in [
         ("none --address 10.99.0.100/24", "there is no unit of that name"),
@@ -448,4 +454,34 @@ fn conntrackd_recovers_from_an_outage_of_the_switch_and_is_removed_without_an_al
         firewall.nodes.iter().all(|node| node.try_sh("pgrep -x conntrackd").code == Some(1))
     });
     n1.until("no alarm", |status| status.alarms.is_empty() && status.groups.is_empty());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn many_services_are_adopted_at_once_although_a_reload_of_systemd_is_slow() {
+    let cluster = hosts!(3);
+    let nodes @ [n1, ..] = cluster.all::<3>();
+    let Some(()) = cluster.form_under_systemd(&nodes) else { return };
+    let units = Vec::from_iter((0..20).map(|number| format!("app{number}")));
+    for node in nodes {
+        let write = |unit| {
+            node.write_file(;
+                &format!("{}/{unit}.service", Init::UNITS),
+                "[Service]\nExecStart=/bin/sleep 1000\n",
+            )
+        };
+        units.iter().for_each(write);
+    }
+    n1.sh(&format!("systemctl start {}; mkdir -p /run/systemd/system-generators", units.join(" ")));
+    n1.write_script("/run/systemd/system-generators/slow", "#!/bin/sh\nsleep 3\n");
+    let list_pids = || n1.sh(&format!("systemctl show -P MainPID {}", units.join(" ")));
+    let (before, mut file) = (list_pids(), n1.ok("export"));
+    for (number, unit) in (100..).zip(&units) {
+        file += &n1.ok(&format!("adopt {unit} --address 10.99.0.{number}/24"));
+    }
+    n1.apply(&file).ok();
+    n1.until("all groups", |status| {
+        status.groups.iter().filter(|it| it.state.as_str() == "online").count() == units.len()
+    });
+    assert_eq!(list_pids(), before);
 }

@@ -121,8 +121,11 @@ fn expired_certificate_or_unreadable_module_is_found_and_a_certificate_of_its_ow
         node.write_file("/opt/app/report.py", "");
     }
     cluster.node(3).sh("chmod 600 /opt/app/report.py");
-    let [n1, n2, n3] =
-        start_app(&cluster, "open('/etc/shop/site.pem')\nos.setuid(65534)\nimport report", NO_DRILL);
+    let [n1, n2, n3] = start_app(
+        &cluster,
+        "open('/etc/shop/site.pem')\nif not os.fork(): os.setuid(65534); import report",
+        NO_DRILL,
+    );
     wait_for_evidence(
         n1,
         "n2",
@@ -146,7 +149,7 @@ fn drill_needs_the_listeners_of_the_owner() {
     let cluster = formed!(3);
     cluster.nodes().for_each(|node| node.write_file("/opt/app/port", "8080"));
     cluster.node(2).write_file("/opt/app/port", "8081");
-    let [n1, ..] = start_app(&cluster, "s = create_server(('', int(open('/opt/app/port').read())))", "");
+    let [n1, _, n3] = start_app(&cluster, "s = create_server(('', int(open('/opt/app/port').read())))", "");
     wait_for_evidence(
         n1,
         "n2",
@@ -154,6 +157,8 @@ fn drill_needs_the_listeners_of_the_owner() {
         "nothing listens on TCP port 8080, unlike on the owner",
     );
     wait_for_evidence(n1, "n3", &EvidenceBasis::Drill, "");
+    n3.write_file(SETTINGS, "s = create_server(('127.0.0.1', 8080))");
+    wait_for_evidence(n1, "n3", &EvidenceBasis::FailedDrill, "only a loopback address has TCP port 8080");
 }
 
 #[test]

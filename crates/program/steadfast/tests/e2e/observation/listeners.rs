@@ -105,3 +105,39 @@ fn server_at_its_connection_limit_is_healthy_and_one_that_accepts_nothing_hangs(
     wait_for_alarm(n2, GroupDegraded::ENTRY, "it hangs: connections wait on TCP port 8080");
     assert_eq!(n1.events_with_id(ResourceFailed::ENTRY.id), []);
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn hang_behind_a_socket_unit_is_found_and_its_full_queue_is_no_firewall() {
+    let cluster = hosts!(3);
+    let nodes @ [n1, n2, _] = cluster.all();
+    let Some(()) = cluster.form_under_systemd(&nodes) else { return };
+    for node in nodes {
+        node.write_file(
+            &format!("{}/app.service", lab::Init::UNITS),
+            "[Service]\nExecStart=/bin/sleep 1000\n",
+        );
+        node.write_file(&format!("{}/app.socket", lab::Init::UNITS), "[Socket]\nListenStream=8080\n");
+        node.write_file(
+            "/opt/app/run",
+            "import signal, socket\ns = socket.create_server(('', 8081), backlog=1)\nsignal.pause()",
+        );
+    }
+    n1.sh("systemctl start app.socket && systemctl start app");
+    let group = |name: &str, keys: &str| {
+        format!(
+            "[[group]]\nname = \"{name}\"\npreferred_owners = [\"n1\"]\ndrill = \"off\"\n[[group.resource]]\nname = \"app\"\n{keys}\n"
+        )
+    };
+    let plain = group("plain", "type = \"process\"\ncommand = [\"/usr/bin/python3\", \"/opt/app/run\"]");
+    n1.apply(&format!("[cluster]\nname = \"shop\"\n{}{plain}", group("web", "type = \"systemd:app\""))).ok();
+    eventually("the listener", || n1.sh("ss -Hltn sport 8081").contains("8081"));
+    let clients = "all = [socket() for _ in range(8)]\n\
+                   for n, s in enumerate(all): s.setblocking(False); s.connect_ex(('10.99.0.1', 8080 + n % 2))";
+    start_other_program(n2, "clients", clients);
+    for port in [8080, 8081] {
+        wait_for_alarm(n2, GroupDegraded::ENTRY, &format!("it hangs: connections wait on TCP port {port}"));
+    }
+    n1.run("drill plain");
+    nodes.iter().for_each(|node| assert_eq!(node.events_with_id(events::OwnerBlocked::ENTRY.id), []));
+}

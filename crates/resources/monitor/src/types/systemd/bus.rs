@@ -71,6 +71,8 @@ pub(super) struct Bus {
 pub(super) struct Connection {
     out: mpsc::Sender<Vec<u8>>,
     pending: Arc<Mutex<PendingCalls>>,
+    /// When the latest reload that has succeeded began. It is locked during a reload.
+    last_reload: Arc<tokio::sync::Mutex<Option<std::time::Instant>>>,
 }
 
 /// The pending calls and signal listeners of a connection.
@@ -109,7 +111,7 @@ impl Bus {
         let (out, calls) = mpsc::channel(CALL_QUEUE_MAX);
         let pending = Arc::<Mutex<PendingCalls>>::default();
         scheduling::spawn(run_connection(stream, calls, pending.clone()));
-        let connection = Connection { out, pending };
+        let connection = Connection { out, pending, last_reload: Arc::default() };
         *current = Some(connection.clone());
         Ok(connection)
     }
@@ -242,6 +244,19 @@ impl Connection {
     /// Calls a method of the manager and discards the result.
     pub(super) async fn call_manager(&self, method: &str, args: &[Arg<'_>]) -> Result<(), BusError> {
         self.call(MANAGER, INTERFACE, method, args).await.map(drop)
+    }
+
+    /// Makes systemd read the unit files. Callers that wait at the same time share one reload, because each takes up to
+    /// seconds, and the probes of many new units would otherwise time out.
+    pub(super) async fn reload_units(&self) -> Result<(), BusError> {
+        let requested = Some(std::time::Instant::now());
+        let mut last_reload = self.last_reload.lock().await;
+        if *last_reload <= requested {
+            let began = std::time::Instant::now();
+            self.call_manager("Reload", &[]).await?;
+            *last_reload = Some(began);
+        }
+        Ok(())
     }
 
     /// Calls a method of the manager that returns an object path.

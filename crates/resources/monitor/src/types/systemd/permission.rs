@@ -9,7 +9,7 @@ use resource_api::unit_note::UnitNote;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The directory of the condition files.
 const PERMISSION_DIR: &str = "/run/steadfast/permitted-units";
@@ -33,6 +33,8 @@ pub(super) struct StartPermission {
     pub(super) installed_slice: InstalledSlice,
     /// The file of its [`UnitNote`].
     note: PathBuf,
+    /// The drop-in, once it has been written.
+    drop_in: Arc<OnceLock<PathBuf>>,
 }
 
 impl StartPermission {
@@ -42,6 +44,7 @@ impl StartPermission {
             slice: id.slice_name(),
             installed_slice,
             note: UnitNote::path(run_dir, id),
+            drop_in: Arc::default(),
         }
     }
 
@@ -108,14 +111,19 @@ impl StartPermission {
              [Unit]\nConditionPathExists={}\n{order}{slice}",
             self.condition_file().display()
         );
-        if fs::read_to_string(&path).is_ok_and(|known| known == text) {
-            return Ok(false);
+        let is_changed = !fs::read_to_string(&path).is_ok_and(|known| known == text);
+        if is_changed {
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            fs::write(&path, text)?;
         }
-        if let Some(dir) = path.parent() {
-            fs::create_dir_all(dir)?;
-        }
-        fs::write(&path, text)?;
-        Ok(true)
+        self.drop_in.get_or_init(|| path);
+        Ok(is_changed)
+    }
+
+    /// Whether the drop-in that was written with this slice is this resource's, and still exists. `systemctl revert`
+    /// removes it.
+    pub(super) fn is_installed_as(&self, slice: &str) -> bool {
+        slice == self.slice && self.drop_in.get().is_none_or(optional_fs::may_exist)
     }
 
     /// Removes the permission and the drop-in. Returns whether systemd must be reloaded.

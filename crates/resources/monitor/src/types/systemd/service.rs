@@ -72,12 +72,12 @@ impl Service {
     }
 
     /// Installs the drop-in that lets only the cluster start the unit. If that fails, the unit is managed without it.
-    /// If another resource has replaced it since, it is installed again only for a start.
+    /// If it has been replaced or removed since, it is installed again only for a start.
     async fn require_permission(&self, verb: Verb) -> Result<(), UnitError> {
         let Some(permission) = &self.permission else { return Ok(()) };
         let mut installed = permission.installed_slice.lock().await;
         let is_usable =
-            installed.as_ref().is_some_and(|slice| *slice == permission.slice || verb != Verb::Online);
+            installed.as_ref().is_some_and(|slice| verb != Verb::Online || permission.is_installed_as(slice));
         if self.is_required.load(Ordering::Relaxed) && is_usable {
             return Ok(());
         }
@@ -131,7 +131,7 @@ impl Service {
             || matches!(target, Ok(true))
             || bus.get_property(&watch.path, UNIT, "NeedDaemonReload").await?
         {
-            bus.call_manager("Reload", &[]).await?;
+            bus.reload_units().await?;
         }
         let problem = match (target, shutdown_order::start_target(bus).await) {
             (_, Ok(())) => return Ok(()),
@@ -568,7 +568,7 @@ impl Resource for Service {
             let Ok(connection) = self.bus.connect().await else { return };
             let dirs = connection.unit_dirs().await.unwrap_or_default();
             if permission.remove_drop_in(&dirs)
-                && let Err(error) = connection.call_manager("Reload", &[]).await
+                && let Err(error) = connection.reload_units().await
             {
                 tracing::warn!(unit = self.unit, %error, "cannot reload systemd; run `systemctl daemon-reload`");
             }
