@@ -14,7 +14,8 @@
 //! * `gates`: the lease gate of this node. `keeper`: the process that holds it while no daemon is running.
 //! * `enforcement`: what the monitors and the kernel end on their own. `gate_deadlines`: gates that were renewed late.
 //! * `observer`: what the services do. `footprints`: what they need on any node. `gate_holes`: how they escape the gate.
-//! * `service_files`: adds the files that they use to their footprints, as `file_inspection` describes them.
+//! * `service_files`: adds the files that they use to their footprints, as `file_inspection` describes them and
+//!   `linked_paths` names them.
 //! * `images`: the container images on this node. `interfaces`: the interfaces of its cluster addresses.
 //! * `probe_ports`: load balancer probes whose port is in use on a standby.
 //! * `replication`: the view and the messages of replicated groups.
@@ -51,6 +52,7 @@ pub mod interfaces;
 mod keeper;
 pub mod lifetimes;
 pub mod link_watch;
+mod linked_paths;
 mod lost_instances;
 pub mod notes;
 pub mod notify;

@@ -78,7 +78,7 @@ impl Inspection {
     }
 
     /// Follows the symbolic links of a path. Returns `None` as soon as it leaves the local file systems.
-    fn resolve(&self, path: &Path) -> Option<PathBuf> {
+    pub fn resolve(&self, path: &Path) -> Option<PathBuf> {
         let (mut resolved, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
         while let Some(part) = rest.components().next() {
             let after: PathBuf = rest.components().skip(1).collect();

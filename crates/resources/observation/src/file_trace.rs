@@ -3,11 +3,12 @@
 //! The kernel queues the events without waiting for this thread, and drops them if the queue is full. The trace is
 //! therefore incomplete under load, and never delays a service.
 
-use crate::used_files::{FILES_MAX, FileUse, replace_bytecode_with_source};
+use crate::used_files::{FILES_MAX, FileUse, UseTime, replace_bytecode_with_source};
 use nix::errno::Errno;
 use nix::sys::fanotify::{EventFFlags, Fanotify, FanotifyEvent, InitFlags, MarkFlags, MaskFlags};
 use nonpoison::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::fs::FileType;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::ops::Bound;
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::Thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
@@ -37,7 +38,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(2);
 const IDLE_TIMEOUT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 
 /// The time of the latest use of each path, by the directory of the cgroup.
-type UsesByCgroup = BTreeMap<PathBuf, HashMap<(PathBuf, FileUse), Instant>>;
+type UsesByCgroup = BTreeMap<PathBuf, HashMap<(PathBuf, FileUse), UseTime>>;
 
 /// A running trace. Its reader has normal priority, so a real-time thread must not take its uses.
 #[derive(Debug)]
@@ -91,14 +92,16 @@ impl FileTrace {
     }
 
     /// Removes the uses in these cgroups and below them, and returns those that are not older than `since`.
-    pub fn take_uses(&self, roots: &[PathBuf], since: Instant) -> Vec<(PathBuf, FileUse)> {
+    pub fn take_uses(&self, roots: &[PathBuf], since: Instant) -> Vec<(PathBuf, FileUse, UseTime)> {
         let (mut all, mut taken) = (self.uses.lock(), Vec::new());
         for root in roots {
             let from_root = all.range::<Path, _>((Bound::Included(root.as_path()), Bound::Unbounded));
             let cgroups: Vec<PathBuf> =
                 from_root.map(|(cgroup, _)| cgroup).take_while(|it| it.starts_with(root)).cloned().collect();
             let uses = cgroups.iter().filter_map(|cgroup| all.remove(cgroup)).flatten();
-            taken.extend(uses.filter(|(_, at)| *at >= since).map(|(used, _)| used));
+            taken.extend(
+                uses.filter(|(_, time)| time.at >= since).map(|((path, how), time)| (path, how, time)),
+            );
         }
         taken
     }
@@ -140,7 +143,7 @@ impl TraceReader {
             }
             self.cgroups = HashMap::new();
             if let Some(uses) = self.uses.upgrade() {
-                uses.lock().retain(|_, uses| uses.values().any(|at| at.elapsed() < RETENTION));
+                uses.lock().retain(|_, uses| uses.values().any(|time| time.at.elapsed() < RETENTION));
             }
         }
         Ok(())
@@ -168,7 +171,7 @@ impl TraceReader {
             Err(_) => return 1,
         };
         let own_pid = std::process::id().cast_signed();
-        let mut by_process: BTreeMap<i32, Vec<(PathBuf, FileUse)>> = BTreeMap::new();
+        let mut by_process: BTreeMap<i32, Vec<(PathBuf, FileUse, UseTime)>> = BTreeMap::new();
         // The PID is 0 if the process is in an outer PID namespace.
         for event in batch.iter().filter(|event| ![0, own_pid].contains(&event.pid())) {
             if let Some(used) = parse_event(event) {
@@ -181,36 +184,41 @@ impl TraceReader {
         count
     }
 
-    fn record_uses(&mut self, pid: i32, new: Vec<(PathBuf, FileUse)>) {
+    fn record_uses(&mut self, pid: i32, new: Vec<(PathBuf, FileUse, UseTime)>) {
         self.cgroups.extend(find_cgroup(pid).map(|cgroup| (pid, cgroup)));
         let Some((cgroup, shared)) = self.cgroups.get(&pid).zip(self.uses.upgrade()) else { return };
-        let (mut all, now) = (shared.lock(), Instant::now());
+        let mut all = shared.lock();
         if !all.contains_key(cgroup) && all.values().map(HashMap::len).sum::<usize>() >= USES_MAX {
             let largest = all.iter().max_by_key(|(_, uses)| uses.len()).map(|(cgroup, _)| cgroup.clone());
             largest.and_then(|cgroup| all.remove(&cgroup));
         }
         let known = all.entry(cgroup.clone()).or_default();
-        for used in new {
+        for (path, how, time) in new {
+            let used = (path, how);
             if known.len() < FILES_MAX || known.contains_key(&used) {
-                known.insert(used, now);
+                known.insert(used, time);
             }
         }
     }
 }
 
-fn parse_event(event: &FanotifyEvent) -> Option<(PathBuf, FileUse)> {
-    let descriptor = event.fd()?;
-    let path = Path::new("/proc/self/fd").join(descriptor.as_raw_fd().to_string()).read_link().ok()?;
-    let is_dir = || {
-        rustix::fs::fstat(descriptor).is_ok_and(|it| rustix::fs::FileType::from_raw_mode(it.st_mode).is_dir())
-    };
-    let (path, how) = match event.mask().contains(MaskFlags::FAN_CLOSE_WRITE) {
-        true => (path, FileUse::Written),
-        false => (replace_bytecode_with_source(path)?, FileUse::Read),
-    };
-    // Only an event with a file handle tells whether it concerns a directory.
-    let how = if how == FileUse::Read && how.is_relevant(&path) && is_dir() { FileUse::Listed } else { how };
-    how.is_relevant(&path).then_some((path, how))
+fn parse_event(event: &FanotifyEvent) -> Option<(PathBuf, FileUse, UseTime)> {
+    let (descriptor, at) = (event.fd()?, Instant::now());
+    let opened = Path::new("/proc/self/fd").join(descriptor.as_raw_fd().to_string()).read_link().ok()?;
+    if event.mask().contains(MaskFlags::FAN_CLOSE_WRITE) {
+        let time = UseTime { at, file_changed_at: None };
+        return FileUse::Written.is_relevant(&opened).then_some((opened, FileUse::Written, time));
+    }
+    let path = replace_bytecode_with_source(opened.clone()).filter(|path| FileUse::Read.is_relevant(path))?;
+    let file = rustix::fs::fstat(descriptor).ok()?;
+    let how = if FileType::from_raw_mode(file.st_mode).is_dir() { FileUse::Listed } else { FileUse::Read };
+    // The kernel's timestamps are coarse, and whole seconds keep a change from appearing later than it was.
+    let changed = u64::try_from(file.st_ctime)
+        .ok()
+        .and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)));
+    let file_changed_at =
+        changed.filter(|_| path == opened).and_then(|changed| at.checked_sub(changed.elapsed().ok()?));
+    how.is_relevant(&path).then_some((path, how, UseTime { at, file_changed_at }))
 }
 
 /// `None` if the process has exited.

@@ -21,4 +21,4 @@ pub use cgroups::ServiceCgroups;
 pub use file_trace::FileTrace;
 pub use namespaces::{find_private_network, run_in_network};
 pub use processes::{ProcessScan, ProcessStart};
-pub use used_files::{FileUse, UsedFiles, replace_bytecode_with_source};
+pub use used_files::{FileUse, UseTime, UsedFiles, replace_bytecode_with_source};

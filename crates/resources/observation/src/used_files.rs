@@ -2,9 +2,10 @@
 //! that it serves, its state and the files that it writes are omitted, and so are the files that describe one node.
 
 use crate::state::{find_service_dir, is_durable_file};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 /// The files that are kept for one service, of those that it reads and again of those that it writes.
 pub(crate) const FILES_MAX: usize = 2_000;
@@ -111,34 +112,68 @@ pub fn replace_bytecode_with_source(path: PathBuf) -> Option<PathBuf> {
     }
 }
 
+/// When a path was used.
+#[derive(Debug, Clone, Copy)]
+pub struct UseTime {
+    pub at: Instant,
+    /// The last change of the file before that, if it is known.
+    pub file_changed_at: Option<Instant>,
+}
+
 /// The files that one run of a service has used.
 #[derive(Debug, Default)]
 pub struct UsedFiles {
-    read: BTreeSet<PathBuf>,
+    /// Each with the time of its latest read.
+    read: BTreeMap<PathBuf, Instant>,
     written: BTreeSet<PathBuf>,
 }
 
 impl UsedFiles {
-    /// Records uses, and returns whether one of them is new.
-    pub fn add_uses(&mut self, uses: impl IntoIterator<Item = (PathBuf, FileUse)>) -> bool {
+    /// Records uses at this time, and returns whether one of them is new.
+    pub fn add_uses(&mut self, at: Instant, uses: impl IntoIterator<Item = (PathBuf, FileUse)>) -> bool {
         let mut has_changed = false;
         for (path, how) in uses.into_iter().filter(|(path, how)| how.is_relevant(path)) {
-            let known = if how == FileUse::Written { &mut self.written } else { &mut self.read };
-            has_changed |= known.len() < FILES_MAX && known.insert(path);
+            has_changed |= match how {
+                FileUse::Written => self.written.len() < FILES_MAX && self.written.insert(path),
+                _ => {
+                    (self.read.len() < FILES_MAX || self.read.contains_key(&path))
+                        && self.read.insert(path, at).is_none()
+                }
+            };
         }
         has_changed
     }
 
-    /// The files that the service has read and has not written. A program often writes `NAME.tmp`, and renames it.
-    pub fn list_needed(&self) -> BTreeSet<PathBuf> {
-        let is_written = |path: &Path| {
-            let next = self.written.range::<Path, _>((Bound::Included(path), Bound::Unbounded)).next();
-            next.is_some_and(|it| {
-                it.as_os_str().as_encoded_bytes().starts_with(path.as_os_str().as_encoded_bytes())
-            })
+    /// A service that reads a file again after somebody else has changed it has reloaded, and may no longer need what it
+    /// had read before that change. Forgets those files, and returns whether these uses show a reload.
+    pub fn forget_before_reload(&mut self, uses: &[(PathBuf, FileUse, UseTime)]) -> bool {
+        let is_own = |path: &PathBuf| {
+            self.is_written(path)
+                || uses.iter().any(|(other, how, _)| *how == FileUse::Written && has_prefix(other, path))
         };
-        self.read.iter().filter(|path| !is_written(path)).cloned().collect()
+        let edits = uses.iter().filter_map(|(path, _, time)| {
+            time.file_changed_at
+                .filter(|changed| self.read.get(path).is_some_and(|read| read < changed) && !is_own(path))
+        });
+        let Some(edit) = edits.max() else { return false };
+        self.read.retain(|_, read| *read >= edit);
+        true
     }
+
+    /// The files that the service has read and has not written.
+    pub fn list_needed(&self) -> BTreeSet<PathBuf> {
+        self.read.keys().filter(|path| !self.is_written(path)).cloned().collect()
+    }
+
+    fn is_written(&self, path: &Path) -> bool {
+        let next = self.written.range::<Path, _>((Bound::Included(path), Bound::Unbounded)).next();
+        next.is_some_and(|written| has_prefix(written, path))
+    }
+}
+
+/// A program often writes `NAME.tmp`, and renames it.
+fn has_prefix(written: &Path, path: &Path) -> bool {
+    written.as_os_str().as_encoded_bytes().starts_with(path.as_os_str().as_encoded_bytes())
 }
 
 #[cfg(test)]
@@ -169,7 +204,31 @@ mod tests {
         ];
         let uses = || needed.into_iter().chain(others).map(|(path, how)| (PathBuf::from(path), how));
         let mut files = UsedFiles::default();
-        assert!(files.add_uses(uses()) && !files.add_uses(uses()));
+        assert!(files.add_uses(Instant::now(), uses()) && !files.add_uses(Instant::now(), uses()));
         assert_eq!(files.list_needed(), needed.map(|(path, _)| PathBuf::from(path)).into());
+    }
+
+    #[test]
+    fn files_are_learned_again_when_the_service_reads_one_that_has_changed() {
+        let (start, mut files) = (Instant::now(), UsedFiles::default());
+        let at = |second| start + std::time::Duration::from_secs(second);
+        let read = |path: &str| (PathBuf::from(path), FileUse::Read);
+        files.add_uses(at(1), ["/etc/a/site.conf", "/etc/a/old.pem", "/etc/a/own"].map(read));
+        files.add_uses(at(2), [("/etc/a/own".into(), FileUse::Written)]);
+        files.add_uses(at(6), [read("/etc/a/main.conf")]);
+        let mut is_reload = |path: &str, changed| {
+            files.forget_before_reload(&[(
+                path.into(),
+                FileUse::Read,
+                UseTime { at: at(7), file_changed_at: Some(at(changed)) },
+            )])
+        };
+        assert!(
+            !is_reload("/etc/a/site.conf", 0)
+                && !is_reload("/etc/a/own", 5)
+                && !is_reload("/etc/a/new.conf", 5)
+        );
+        assert!(is_reload("/etc/a/site.conf", 5));
+        assert_eq!(files.list_needed(), ["/etc/a/main.conf".into()].into());
     }
 }

@@ -69,13 +69,17 @@ pub(super) fn evaluate_health(
     };
     let (instances, primaries) =
         (design.instance_count(&group.name), running.iter().filter(|copy| copy.primary).count());
+    // A lost instance must not hide that another one hangs.
+    let with_degradations = |reason| {
+        Health::Degraded(degradations.iter().fold(reason, |reason, more| format!("{reason}; {more}")))
+    };
     let desired_primaries = instances.min(clones.primaries as usize);
     if primaries == 0 && clones.primaries > 0 {
         Health::NoPrimary(describe_missing_primary(known, reason))
     } else if running.len() < instances {
-        Health::Degraded(describe_missing_instances(known, &running, instances))
+        with_degradations(describe_missing_instances(known, &running, instances))
     } else if primaries < desired_primaries {
-        Health::Degraded(format!("{primaries} of {desired_primaries} primaries running"))
+        with_degradations(format!("{primaries} of {desired_primaries} primaries running"))
     } else if let Some(known) = known.filter(|known| !known.replication.problems.is_empty()) {
         let blocked = describe_blocked_switchover(group, design.spec(), view);
         let problems: Vec<_> = known.replication.problems.iter().cloned().chain(blocked).collect();

@@ -407,3 +407,12 @@ fn failed_check_on_every_standby_is_a_fault_unless_a_rule_requires_it() {
         cluster.expect(expected, "if n1 is lost");
     }
 }
+
+#[test]
+fn missing_instance_does_not_hide_that_another_hangs() {
+    let mut cluster = Cluster::new(2, &[clone_with_primary()]).with_witness();
+    cluster.web().instances[1].resources.clear();
+    cluster.web().degradations.push("r: it hangs".to_owned());
+    let expected = Health::Degraded("1 of 2 instances running; r: it hangs".to_owned());
+    assert_eq!(cluster.forecast_for("web").health, expected);
+}

@@ -15,6 +15,9 @@ use std::sync::Arc;
 /// A larger file is no configuration.
 const CONTENT_BYTES_MAX: usize = 1 << 20;
 
+/// The paths that are taken from one text.
+const NAMED_PATHS_MAX: usize = 256;
+
 /// The names in a directory that are compared.
 const ENTRIES_MAX: usize = 4_096;
 
@@ -54,6 +57,7 @@ pub(crate) struct Content {
     /// `None` for a file that is not compared.
     pub(crate) compared: Option<FileContent>,
     pub(crate) backends: BTreeSet<SocketAddr>,
+    pub(crate) named_paths: BTreeSet<PathBuf>,
 }
 
 /// The IDs that give a user access to a file.
@@ -121,6 +125,11 @@ impl<'c> FilePass<'c> {
             _ => return Err(io::Error::other("it is not on a disk of this node")),
         };
         Ok(self.metadata.entry(path.to_owned()).or_insert(found).clone())
+    }
+
+    /// Follows the symbolic links of a path, unless it leaves the node's own disks.
+    pub(super) fn resolve_links(&self, path: &Path) -> Option<PathBuf> {
+        self.inspection.resolve(path)
     }
 
     /// Finds the packages of those files that are new or have changed. If the database cannot be read, they have none.
@@ -217,9 +226,19 @@ impl Content {
             false => Self {
                 compared: Some(FileContent::Text(compute_digest(bytes))),
                 backends: find_named_backends(&text),
+                named_paths: find_named_paths(&text),
             },
         }
     }
+}
+
+/// The first absolute paths in a configuration file or a command line, outside comments.
+pub(super) fn find_named_paths(text: &str) -> BTreeSet<PathBuf> {
+    let is_separator = |c: char| c.is_whitespace() || "\0\"'(),:;<=>".contains(c);
+    let words =
+        text.lines().filter_map(|line| line.split('#').next()).flat_map(|line| line.split(is_separator));
+    let paths = words.filter(|word| word.starts_with('/') && !word.starts_with("//") && !word.contains(".."));
+    paths.take(NAMED_PATHS_MAX).map(PathBuf::from).collect()
 }
 
 fn compute_digest(bytes: &[u8]) -> u64 {

@@ -1,11 +1,12 @@
 //! Describes the files that this node's services use, and adds them to their footprints. That reads files and the
 //! package database, so it is separate from the observer, whose rounds must be short.
 
-use super::file_inspection::{FileCache, FilePass};
+use super::file_inspection::{FileCache, FilePass, find_named_paths};
+use super::linked_paths::LinkedPaths;
 use super::{LocalResources, footprints};
 use crate::tasks::off_thread;
 use execution::observation::files::{FileContent, UsedFile};
-use execution::observation::network::select_backends;
+use execution::observation::network::{find_named_backends, select_backends};
 use execution::observation::{ServiceFootprint, footprint_version};
 use model::Timestamp;
 use model::stored::ClusterState;
@@ -32,6 +33,7 @@ pub(super) struct ServiceUsage {
     pub(super) user: Option<ServiceUser>,
     pub(super) paths: BTreeSet<PathBuf>,
     pub(super) backends: BTreeSet<SocketAddr>,
+    pub(super) command_lines: Arc<str>,
 }
 
 /// The user of a service's unprivileged processes.
@@ -46,8 +48,8 @@ type UsageByResource = BTreeMap<ResourceId, Arc<ServiceUsage>>;
 
 /// Never returns.
 pub(crate) async fn describe_files_periodically(running: Arc<LocalResources>) {
-    let (mut cache, mut described, mut next_refresh) =
-        (FileCache::default(), Arc::default(), clock::moment());
+    let (mut cache, mut links) = (FileCache::default(), LinkedPaths::default());
+    let (mut described, mut next_refresh) = (Arc::default(), clock::moment());
     loop {
         clock::next_tick(POLL_INTERVAL).await;
         let usage = running.footprints.usage.lock().clone();
@@ -60,9 +62,10 @@ pub(crate) async fn describe_files_periodically(running: Arc<LocalResources>) {
         (described, next_refresh) = (usage.clone(), clock::moment().plus(REFRESH_INTERVAL));
         let (known, mut changes);
         known = running.footprints.snapshot();
-        (cache, changes) = off_thread(move || {
-            let changes = describe_changes(&mut cache, &state, &usage, &known);
-            (cache, changes)
+        (cache, links, changes) = off_thread(move || {
+            let changes =
+                describe_changes(FilePass::new(&mut cache, &state), &mut links, &state, &usage, &known);
+            (cache, links, changes)
         })
         .await;
         // A service may have stopped meanwhile, and its next owner may have sent its own footprint.
@@ -76,13 +79,15 @@ pub(crate) async fn describe_files_periodically(running: Arc<LocalResources>) {
 
 /// The footprints that differ from the known ones, with their versions.
 fn describe_changes(
-    cache: &mut FileCache,
+    mut pass: FilePass<'_>,
+    links: &mut LinkedPaths,
     state: &ClusterState,
     usage: &UsageByResource,
     known: &footprints::Snapshot,
 ) -> Vec<(ResourceId, u64, ServiceFootprint)> {
-    let mut pass = FilePass::new(cache, state);
     pass.look_up_packages(usage.values().flat_map(|it| &it.paths));
+    let arguments = usage.values().flat_map(|it| find_named_paths(&it.command_lines));
+    links.update(&mut pass, usage.values().flat_map(|it| &it.paths), arguments.collect());
     let mut user_names = BTreeMap::new();
     let mut changes = Vec::new();
     for (id, usage) in usage {
@@ -90,7 +95,7 @@ fn describe_changes(
             user_names.entry(uid).or_insert_with(|| process::find_local_user_name(uid)).clone()
         });
         let listeners = known.get(id).map(|it| it.listeners.clone()).unwrap_or_default();
-        let footprint = ServiceFootprint { listeners, ..describe_usage(&mut pass, usage, user) };
+        let footprint = ServiceFootprint { listeners, ..describe_usage(&mut pass, links, usage, user) };
         if known.get(id).map(Arc::as_ref) != Some(&footprint)
             && footprint_version(state, id) == Some(usage.version)
         {
@@ -100,9 +105,14 @@ fn describe_changes(
     changes
 }
 
-fn describe_usage(pass: &mut FilePass<'_>, usage: &ServiceUsage, user: Option<String>) -> ServiceFootprint {
-    let (mut files, mut named) = (BTreeMap::new(), BTreeSet::new());
-    for path in &usage.paths {
+fn describe_usage(
+    pass: &mut FilePass<'_>,
+    links: &LinkedPaths,
+    usage: &ServiceUsage,
+    user: Option<String>,
+) -> ServiceFootprint {
+    let (mut files, mut named) = (BTreeMap::new(), find_named_backends(&usage.command_lines));
+    for path in usage.paths.iter().map(|path| links.to_named_path(path)) {
         // A file that cannot be examined here is not required of the standbys.
         let Ok(Some(facts)) = pass.inspect_file(path) else { continue };
         let is_configuration = path.starts_with("/etc");
@@ -118,7 +128,7 @@ fn describe_usage(pass: &mut FilePass<'_>, usage: &ServiceUsage, user: Option<St
         let is_read_by_root = is_configuration && usage.user.is_some_and(|user| user.has_root_parent);
         let is_readable = !is_read_by_root && pass.is_readable(path, user.as_deref());
         let content = content.compared.clone().unwrap_or(FileContent::Other);
-        files.insert(path.clone(), UsedFile { content, package: facts.package, is_readable });
+        files.insert(path.to_owned(), UsedFile { content, package: facts.package, is_readable });
     }
     let backends = &usage.backends | &select_backends(named.into_iter());
     let ServiceUsage { version, started_at, .. } = *usage;

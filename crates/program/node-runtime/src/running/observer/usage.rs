@@ -1,7 +1,7 @@
 //! Collects the files and the backends that one run of a service uses.
 
 use crate::running::service_files::{ServiceUsage, ServiceUser};
-use execution::observation::network::{BackendWatch, find_named_backends};
+use execution::observation::network::BackendWatch;
 use execution::observation::{Origin, ServiceFootprint};
 use model::Timestamp;
 use node_data::clock;
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The longest time from the beginning of a start until the observer learns of it. Earlier uses belong to another run.
@@ -21,8 +22,8 @@ pub(super) struct UsageWatch {
     files: UsedFiles,
     backends: BackendWatch,
     user: Option<ServiceUser>,
-    /// The backends that the command lines name; `None` until those have been read.
-    named_backends: Option<BTreeSet<SocketAddr>>,
+    /// The command lines; `None` until they and the memory maps have been read.
+    command_lines: Option<Arc<str>>,
     has_changed: bool,
 }
 
@@ -31,6 +32,7 @@ impl UsageWatch {
     pub(super) fn new(origin: Origin, earlier: Option<&ServiceFootprint>) -> Self {
         let (inherited, mut files) = (earlier.filter(|_| origin == Origin::Inherited), UsedFiles::default());
         files.add_uses(
+            Instant::now(),
             inherited.iter().flat_map(|it| it.files.keys()).map(|path| (path.clone(), FileUse::Started)),
         );
         let started_at = match origin {
@@ -39,7 +41,7 @@ impl UsageWatch {
         };
         let (now, backends) = (Instant::now(), BackendWatch::default());
         let began = now.checked_sub(START_NOTICE_DELAY).unwrap_or(now);
-        Self { began, started_at, files, backends, user: None, named_backends: None, has_changed: true }
+        Self { began, started_at, files, backends, user: None, command_lines: None, has_changed: true }
     }
 
     pub(super) fn mark_changed(&mut self) {
@@ -47,20 +49,26 @@ impl UsageWatch {
     }
 
     pub(super) fn follow_trace(&mut self, trace: Option<&FileTrace>, roots: &[PathBuf]) {
-        self.has_changed |=
-            self.files.add_uses(trace.into_iter().flat_map(|it| it.take_uses(roots, self.began)));
+        let uses = trace.map(|trace| trace.take_uses(roots, self.began)).unwrap_or_default();
+        if self.files.forget_before_reload(&uses) {
+            // The next scan adds the libraries again, which a reload does not open.
+            (self.command_lines, self.has_changed) = (None, true);
+        }
+        for (path, how, time) in uses {
+            self.has_changed |= self.files.add_uses(time.at, [(path, how)]);
+        }
     }
 
     pub(super) fn record_processes(&mut self, pids: &[i32], scan: &ProcessScan) -> io::Result<()> {
-        if self.named_backends.is_none() && !pids.is_empty() {
+        if self.command_lines.is_none() && !pids.is_empty() {
             let start = ProcessScan::read_start(pids)?;
-            self.files.add_uses(start.files);
-            (self.named_backends, self.has_changed) = (Some(find_named_backends(&start.command_lines)), true);
+            self.files.add_uses(Instant::now(), start.files);
+            (self.command_lines, self.has_changed) = (Some(start.command_lines.into()), true);
         }
         let user = scan
             .find_unprivileged_user()
             .map(|id| ServiceUser { id, has_root_parent: scan.has_root_process() });
-        self.has_changed |= self.files.add_uses(scan.list_writes()) || user != self.user;
+        self.has_changed |= self.files.add_uses(Instant::now(), scan.list_writes()) || user != self.user;
         self.user = user;
         Ok(())
     }
@@ -77,13 +85,8 @@ impl UsageWatch {
             started_at: self.started_at,
             user: self.user,
             paths: self.files.list_needed(),
-            backends: self
-                .named_backends
-                .iter()
-                .flatten()
-                .copied()
-                .chain(self.backends.list_backends())
-                .collect(),
+            backends: self.backends.list_backends(),
+            command_lines: self.command_lines.clone().unwrap_or_default(),
         })
     }
 }

@@ -243,13 +243,13 @@ impl<'c> Deployment<'c> {
         owner
     }
 
-    /// Returns the new owner. Without the gate, the takeover waits for the remedy that the alarm names.
+    /// Returns the new owner. Without the gate, the takeover waits for the remedy that `status` names.
     fn check_takeover(&self, owner: Node<'c>) -> Node<'c> {
         let observer = self.other_than(owner);
         if self.service.layout == Layout::Ungated {
             let remedy = format!("node confirm-down {}", owner.name());
             observer.until("the takeover to wait", |status| {
-                status.alarms.iter().any(|it| it.text.contains(&remedy))
+                !status.alarms.is_empty() && status.groups[0].reason.contains(&remedy)
             });
             assert_eq!(observer.try_sh("pgrep -x kea-dhcp4").code, Some(1));
             owner.host().kill().unwrap();
@@ -465,10 +465,10 @@ fn many_services_are_adopted_at_once_although_a_reload_of_systemd_is_slow() {
     let units = Vec::from_iter((0..20).map(|number| format!("app{number}")));
     for node in nodes {
         let write = |unit| {
-            node.write_file(;
+            node.write_file(
                 &format!("{}/{unit}.service", Init::UNITS),
                 "[Service]\nExecStart=/bin/sleep 1000\n",
-            )
+            );
         };
         units.iter().for_each(write);
     }

@@ -1,6 +1,6 @@
 //! A standby needs the files and the network access that the service has on its owner, whatever its drill says.
 
-// needs-packages: nftables, openssl
+// needs-packages: nftables, openssl, procps
 
 use super::{SETTINGS, configuration, start_app};
 use crate::e2e::cluster::{Node, eventually, wait_for, wait_for_within};
@@ -183,4 +183,36 @@ fn release_that_begins_to_use_a_local_server_is_no_defect_once_it_runs_or_is_acc
         n1.run("drill web --node n3").stdout.contains("inconclusive")
     });
     n1.until("no alarm", |status| status.alarms.is_empty());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn each_node_follows_its_own_links_and_a_reload_ends_the_need_for_a_file() {
+    let cluster = formed!(3);
+    for (node, release) in cluster.nodes().zip(1..) {
+        node.write_file(&format!("/opt/shop/releases/{release}/main.py"), "");
+        node.write_file(&format!("/etc/archive/{}.conf", node.name()), "");
+        node.write_file(
+            "/etc/shop/main.conf",
+            "/etc/shop/site.conf /opt/shop/current/main.py /etc/shop/old.conf",
+        );
+        node.write_file("/etc/shop/old.conf", "");
+        node.sh(&format!(
+            "ln -s releases/{release} /opt/shop/current; ln -s /etc/archive/{}.conf /etc/shop/site.conf",
+            node.name()
+        ));
+    }
+    cluster.node(2).sh("rm /etc/shop/old.conf");
+    cluster.node(3).sh("mv /opt/shop/releases/3 /opt/shop/releases/1");
+    let settings = "def load(*_): [open(path) for path in open('/etc/shop/main.conf').read().split()]\n\
+                    signal.signal(signal.SIGHUP, load); load()\nwhile True: signal.pause()";
+    let [n1, _, n3] = start_app(&cluster, settings, NO_DRILL);
+    wait_for_evidence(n1, "n2", &EvidenceBasis::FailedCheck, "app: /etc/shop/old.conf is missing");
+    wait_for_evidence(n1, "n3", &EvidenceBasis::FailedCheck, "app: /opt/shop/current/main.py is missing");
+    n3.sh("ln -sfn releases/1 /opt/shop/current");
+    cluster.nodes().for_each(|node| {
+        node.write_file("/etc/shop/main.conf", "/etc/shop/site.conf /opt/shop/current/main.py");
+    });
+    n1.sh("pkill -HUP -f '^/usr/bin/python3 /opt/app/run'");
+    ["n2", "n3"].into_iter().for_each(|node| wait_until_equal(n1, node));
 }
