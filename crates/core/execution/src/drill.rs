@@ -126,7 +126,7 @@ pub(crate) fn doubts<'a>(
 }
 
 #[cfg(test)]
-crate::golden::formats!("drill": StandbyReport, Finding, StandbyVerdict as "Verdict", faults::NoteKind as "NoteKind");
+crate::golden::formats!("drill": StandbyReport, Finding, StandbyVerdict as "Verdict");
 
 #[cfg(test)]
 mod tests;

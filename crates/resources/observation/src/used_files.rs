@@ -144,7 +144,7 @@ impl UsedFiles {
         has_changed
     }
 
-    /// A service that reads a file again after somebody else has changed it has reloaded, and may no longer need what it
+    /// A service that reads a file again after another program has changed it has reloaded, and may no longer need what it
     /// had read before that change. Forgets those files, and returns whether these uses show a reload.
     pub fn forget_before_reload(&mut self, uses: &[(PathBuf, FileUse, UseTime)]) -> bool {
         let is_own = |path: &PathBuf| {

@@ -53,7 +53,8 @@ catalogue! {
     } => "The primary of group {group} on {node} is lost, and it is unknown whether its replicas have all its writes."
     cause: "The group's agent chooses the next primary. The cluster cannot see that replication, so a replica that was \
             stopped or lagging may be promoted.",
-    remedy: "Before the lost node rejoins, copy its data directory, and compare its log position with the new primary's.";
+    remedy: "Before the lost node rejoins, copy its data directory, and compare its log position with that of the new \
+             primary, which `steadfast group show GROUP` names.";
 
     20964 ReplicaDataKept "REPLICA_DATA_KEPT" Warning {
         /// the group

@@ -146,3 +146,6 @@ pub(super) fn summarize_faults<'f>(mut faults: impl Iterator<Item = &'f Fault>) 
         more => format!("{resource}: {text} (and {more} more)"),
     })
 }
+
+#[cfg(test)]
+crate::golden::formats!("drill-faults": NoteKind);

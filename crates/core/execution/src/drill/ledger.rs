@@ -88,6 +88,14 @@ pub struct GroupHistory {
     pub accepted_differences: BTreeSet<String>,
 }
 
+impl GroupHistory {
+    /// Forgets the facts that hold only for the previous definition.
+    fn with_definition(self, definition: u64) -> Self {
+        let Self { last_start, failed_start, known_failure, accepted, .. } = self;
+        Self { definition, last_start, failed_start, known_failure, accepted, ..Self::default() }
+    }
+}
+
 /// A drill that ran to its end.
 #[derive(Debug, Clone)]
 pub struct Completed {
@@ -174,15 +182,7 @@ impl Ledger {
             let failures = record.into_iter().flat_map(|record| &record.failures);
             let failed_start = failures.filter(|it| it.node == me && it.at_start).map(|it| it.at).max();
             if definition != entry.history.definition {
-                entry.history = GroupHistory {
-                    definition,
-                    best: None,
-                    best_at: None,
-                    before_change: None,
-                    is_slow: false,
-                    accepted_differences: BTreeSet::new(),
-                    ..entry.history
-                };
+                entry.history = entry.history.with_definition(definition);
                 entry = entry.without_drills();
             }
             if let Some(own) = own.filter(|_| is_online(group)) {

@@ -2,7 +2,7 @@
 
 use model::stored::{ClusterState, GateHole};
 use resource_api::ResourceId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The holes by `GROUP/RESOURCE`, with runtime names.
 #[derive(Default)]
@@ -10,6 +10,8 @@ pub(super) struct GateHoles {
     holes: BTreeMap<String, GateHole>,
     /// Whether those that a previous daemon has recorded in the database have been added.
     is_restored: bool,
+    /// The holes that only another node has observed.
+    copied: BTreeSet<String>,
 }
 
 impl GateHoles {
@@ -29,10 +31,38 @@ impl GateHoles {
     }
 
     pub(super) fn set_hole(&mut self, id: &ResourceId, hole: Option<GateHole>) {
+        self.copied.remove(&id.to_string());
         match hole {
             Some(hole) => self.holes.insert(id.to_string(), hole),
             None => self.holes.remove(&id.to_string()),
         };
+    }
+
+    /// Assumes that a service which has a packet socket on its owner will have one here too. Otherwise the gate would be
+    /// trusted from each start on a new node until the first scan.
+    pub(super) fn copy_from_owners(&mut self, state: &ClusterState, me: model::NodeId) {
+        let find_owners = |path: &str| {
+            let group = path.split_once('/').and_then(|(group, _)| state.groups.get(&group.parse().ok()?));
+            Vec::from_iter(group.into_iter().flat_map(|record| record.ownerships.keys().copied()))
+        };
+        let find_owners = &find_owners;
+        let recorded = state.nodes.iter().filter(|(id, _)| **id != me).flat_map(|(id, member)| {
+            let holes = member.capabilities.gate_holes.iter();
+            holes.filter(move |(path, hole)| **hole == GateHole::PacketSocket && find_owners(path) == [*id])
+        });
+        let current: BTreeSet<&String> = recorded.map(|(path, _)| path).collect();
+        let is_disproved = |path: &String| {
+            !current.contains(path) && matches!(find_owners(path)[..], [owner] if owner != me)
+        };
+        for path in self.copied.extract_if(.., is_disproved) {
+            self.holes.remove(&path);
+        }
+        for path in current {
+            if !self.holes.contains_key(path) {
+                self.holes.insert(path.clone(), GateHole::PacketSocket);
+                self.copied.insert(path.clone());
+            }
+        }
     }
 
     /// Forgets the holes of removed resources, and those of adopted services whose group has left the node. The other

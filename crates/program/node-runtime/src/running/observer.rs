@@ -121,7 +121,9 @@ impl Observer {
                 .retain(|id, _| self.services.contains_key(id));
         }
         if let Some(me) = running.node.id() {
-            running.lock().gates.holes.forget_ended(state, me, |id| self.services.contains_key(id));
+            let holes = &mut running.lock().gates.holes;
+            holes.copy_from_owners(state, me);
+            holes.forget_ended(state, me, |id| self.services.contains_key(id));
         }
     }
 

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(4);
 /// The interval at which the known files are checked for changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 
-/// What the observer has seen of one run of a service.
+/// The findings of the observer about one run of a service.
 #[derive(Debug)]
 pub(super) struct ServiceUsage {
     /// The version of the footprint.

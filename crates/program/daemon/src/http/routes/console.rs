@@ -74,12 +74,7 @@ pub(super) fn routes(api: &ApiState) -> Router<ApiState> {
         .route("/console/what-if", get(pages::what_if))
         .route("/console/changes", get(pages::changes))
         .route("/console/do", get(verbs::preview).post(verbs::confirm))
-        .route(
-            console::configuration::adoption::PATH,
-            get(services::show_adoption_form).post(services::propose_group),
-        )
-        .route("/console/configuration/service", get(services::list_services))
-        .route("/console/configuration/service/{name}", get(services::show_form).post(services::review_form))
+        .merge(services::routes())
         .route("/console/configuration/versions", get(versions::list_versions))
         .route("/console/configuration/versions/{version}", get(versions::show_version))
         .route("/console/configuration/versions/{version}/rollback", get(versions::review_rollback))

@@ -79,7 +79,7 @@ fn damaged_layer_on_a_standby_and_a_hang_on_the_owner_are_noticed() {
     sh(n1, "find /var/lib/lab-containers -path '*/diff/*' -name busybox -type f | xargs truncate -s 1000");
     wait_for_alarm("the drill of group web failed");
 
-    sh(n2, &format!("podman kill --signal STOP {}", super::CONTAINER));
+    sh(n2, "pkill -STOP -x httpd");
     assert_eq!(super::request(n3, ""), None);
     wait_for_alarm("it hangs: connections wait on TCP port 8080");
 }

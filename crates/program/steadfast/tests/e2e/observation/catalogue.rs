@@ -226,7 +226,8 @@ impl<'c> Deployment<'c> {
         let pids = format!(
             "find /sys/fs/cgroup -name cgroup.procs \\( -path '*[/-]{group}*' -o -path '*/rsyslog*' \\) -exec cat {{}} +"
         );
-        owner.sh(&format!("kill -STOP $({pids})"));
+        // The processes of an agent's check may exit meanwhile.
+        owner.try_sh(&format!("kill -STOP $({pids})"));
         let observer = self.other_than(owner);
         if self.service.layout.has_primary() {
             wait_for_within(SLOW_TIMEOUT, "the failure", || {

@@ -260,8 +260,7 @@ impl AgentResource {
             Ok(cgroup) => cgroup,
             Err(why) => return why,
         };
-        let deadline = request.deadline;
-        let id = &self.instance.id;
+        let (deadline, id) = (request.deadline, &self.instance.id);
         let clone = self.clone_attributes(request.verb);
         if let Err(error) = super::conntrackd::remove_leftovers(&self.instance, cgroup.as_ref()) {
             tracing::warn!(%id, %error, "could not remove the files of a server that has exited");

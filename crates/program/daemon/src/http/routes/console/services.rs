@@ -2,12 +2,14 @@
 
 use super::configuration::{Draft, PAGE, bad_request, review_page};
 use super::{Page, Visitor, html, not_found, status_of};
-use crate::http::compute;
 use crate::http::routes::apply::current_text;
+use crate::http::{ApiState, compute};
 use api::Problem;
 use api_server::problem::ApiError;
+use axum::Router;
 use axum::extract::{Form, Path};
 use axum::http::StatusCode;
+use axum::routing::get;
 use console::configuration::adoption::{AdoptionForm, form_page, proposal_page};
 use console::configuration::service::{self, Service};
 use std::collections::BTreeMap;
@@ -15,23 +17,30 @@ use std::collections::BTreeMap;
 /// The units of one form. Each costs a call of `systemctl`.
 const UNITS_MAX: usize = 32;
 
+pub(super) fn routes() -> Router<ApiState> {
+    Router::new()
+        .route(console::configuration::adoption::PATH, get(show_adoption_form).post(propose_group))
+        .route("/console/configuration/service", get(list_services))
+        .route("/console/configuration/service/{name}", get(show_form).post(review_form))
+}
+
 async fn find_service(visitor: &Visitor, name: &str) -> Result<&'static Service, Problem> {
     visitor.as_administrator(PAGE).await?;
     Service::find(name).ok_or_else(|| not_found(&format!("service {name}")))
 }
 
-pub(super) async fn list_services(visitor: Visitor) -> Page {
+async fn list_services(visitor: Visitor) -> Page {
     visitor.as_administrator(PAGE).await?;
     Ok(html(StatusCode::OK, service::choice_page(&visitor.frame())))
 }
 
-pub(super) async fn show_form(visitor: Visitor, Path(name): Path<String>) -> Page {
+async fn show_form(visitor: Visitor, Path(name): Path<String>) -> Page {
     let service = find_service(&visitor, &name).await?;
     Ok(html(StatusCode::OK, service.form_page(&visitor.frame(), &BTreeMap::new(), None)))
 }
 
 /// The form shows nothing of the current configuration, so its groups are always added to the current version.
-pub(super) async fn review_form(
+async fn review_form(
     visitor: Visitor,
     Path(name): Path<String>,
     Form(sent): Form<BTreeMap<String, String>>,
@@ -49,13 +58,13 @@ pub(super) async fn review_form(
     })
 }
 
-pub(super) async fn show_adoption_form(visitor: Visitor) -> Page {
+async fn show_adoption_form(visitor: Visitor) -> Page {
     visitor.as_administrator(PAGE).await?;
     let node = visitor.api.node.name().as_str();
     Ok(html(StatusCode::OK, form_page(&visitor.frame(), node, &AdoptionForm::default(), None)))
 }
 
-pub(super) async fn propose_group(visitor: Visitor, Form(sent): Form<AdoptionForm>) -> Page {
+async fn propose_group(visitor: Visitor, Form(sent): Form<AdoptionForm>) -> Page {
     visitor.as_administrator(PAGE).await?;
     let (node, frame, values) = (&visitor.api.node, visitor.frame(), sent.clone());
     let inspected = scheduling::run_at_normal_priority(move || inspect_services(&values)).await;
