@@ -104,7 +104,7 @@ pub(super) async fn report_and_wait(
     };
     if options.format.json {
         out.json(&Output { response: &response, wait: result.as_ref() })?;
-    } else if response.changed {
+    } else if response.changed && !response.protection.is_empty() {
         print_state_left_behind(&client, out, &response).await;
     }
     match result {

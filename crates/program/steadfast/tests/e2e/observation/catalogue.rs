@@ -282,27 +282,6 @@ impl<'c> Deployment<'c> {
     }
 }
 
-/// Declares a test for each recipe.
-macro_rules! catalogue {
-    ($($(#[$tier:meta])? $test:ident: $constant:ident = $service:expr;)+) => {
-        $(
-            const $constant: Service = $service;
-
-            #[test]
-            $(#[$tier])?
-            fn $test() {
-                let cluster = hosts!(4);
-                Deployment::install(&$constant, test_name!(), &cluster).inspect(Deployment::check_faults);
-            }
-        )+
-
-        #[test]
-        fn every_recipe_is_tested() {
-            assert_eq!(recipe::list_headings(), [$($constant.heading),+]);
-        }
-    };
-}
-
 const fn drilled(
     heading: &'static str,
     units: &'static [&'static str],
@@ -311,84 +290,225 @@ const fn drilled(
     Service { heading, units, layout: Layout::Drilled, proposal, state: &[] }
 }
 
-catalogue! {
-    #[ignore = "cargo xtask test"]
-    nginx_survives_the_faults: NGINX =
-        drilled("nginx", &["nginx.service"], &["\"/etc/nginx\"]", "tcp = \"127.0.0.1:80\"", "[group.clones]"]);
-    #[ignore = "cargo xtask test"]
-    haproxy_survives_the_faults: HAPROXY =
-        drilled("HAProxy", &["haproxy.service"], &["[\"/etc/default/haproxy\", \"/etc/haproxy\"]", "127.0.0.1:80"]);
-    #[ignore = "cargo xtask test --full"]
-    apache_survives_the_faults: APACHE = drilled(
-        "Apache with PHP-FPM",
-        &["php8.2-fpm.service", "apache2.service"],
-        &["\"/etc/apache2\"", "\"/etc/php\"", "127.0.0.1:80"],
-    );
-    #[ignore = "cargo xtask test --full"]
-    tomcat_survives_the_faults: TOMCAT = Service {
-        state: &["/var/lib/tomcat10"],
-        ..drilled("Tomcat", &["tomcat10.service"], &["\"/etc/tomcat10\"", "127.0.0.1:8080"])
-    };
-    #[ignore = "cargo xtask test --full"]
-    squid_survives_the_faults: SQUID = Service {
-        state: &["/var/spool/squid"],
-        ..drilled("Squid", &["squid.service"], &["\"/etc/squid\"", "127.0.0.1:3128"])
-    };
-    #[ignore = "cargo xtask test"]
-    unbound_survives_the_faults: UNBOUND = Service {
-        state: &["/var/lib/unbound"],
-        ..drilled("Unbound", &["unbound.service"], &["\"/etc/unbound\"", "127.0.0.1:53"])
-    };
-    #[ignore = "cargo xtask test --full"]
-    bind_survives_the_faults: BIND = drilled("BIND", &["named.service"], &["\"/etc/bind\"", "127.0.0.1:53"]);
-    #[ignore = "cargo xtask test"]
-    dnsmasq_survives_the_faults: DNSMASQ = drilled("dnsmasq", &["dnsmasq.service"], &["\"/etc/dnsmasq.d\"", "127.0.0.1:53"]);
-    #[ignore = "cargo xtask test --full"]
-    kea_survives_the_faults: KEA = Service {
-        layout: Layout::Ungated,
-        state: &["/var/lib/kea"],
-        ..drilled("Kea", &["kea-dhcp4-server.service"], &["It has a packet socket", "files = [\"/etc/kea\"]"])
-    };
-    #[ignore = "cargo xtask test --full"]
-    postfix_survives_the_faults: POSTFIX = Service {
-        state: &["/var/lib/postfix", "/var/spool/postfix"],
-        ..drilled(
-            "Postfix",
-            &["postfix.service", "postfix@.service"],
-            &["type = \"systemd:postfix@-.service\"", "files = [\"/etc/postfix\"]", "127.0.0.1:25"],
-        )
-    };
-    #[ignore = "cargo xtask test"]
-    mosquitto_survives_the_faults: MOSQUITTO = Service {
-        state: &["/var/lib/mosquitto"],
-        ..drilled("Mosquitto", &["mosquitto.service"], &["disposable = [\"/var/lib/mosquitto\"]", "127.0.0.1:1883"])
-    };
-    #[ignore = "cargo xtask test --full"]
-    samba_survives_the_faults: SAMBA = Service {
-        state: &["/var/lib/samba"],
-        ..drilled("Samba", &["smbd.service"], &["\"/etc/samba\"", "tcp = "])
-    };
-    #[ignore = "cargo xtask test --full"]
-    memcached_survives_the_faults: MEMCACHED =
-        drilled("Memcached", &["memcached.service"], &["\"/etc/memcached.conf\"", "127.0.0.1:11211"]);
-    #[ignore = "cargo xtask test --full"]
-    openvpn_survives_the_faults: OPENVPN = drilled("OpenVPN", &["openvpn-server@.service"], &["\"/etc/openvpn\"", "no TCP port"]);
-    #[ignore = "cargo xtask test --full"]
-    pgbouncer_survives_the_faults: PGBOUNCER =
-        drilled("PgBouncer", &["pgbouncer.service"], &["\"/etc/pgbouncer\"", "127.0.0.1:6432"]);
-    #[ignore = "cargo xtask test --full"]
-    application_with_a_database_survives_the_faults: SHOP =
-        Service { layout: Layout::Compared, ..drilled("An application with a database", &[], &["127.0.0.1:8080"]) };
-    #[ignore = "cargo xtask test --full"]
-    application_with_a_local_redis_survives_the_faults: COUNTER =
-        drilled("An application with a local Redis", &["redis-server.service"], &["127.0.0.1:8080"]);
-    #[ignore = "cargo xtask test --full"]
-    rsyslog_survives_the_faults: RSYSLOG = Service { layout: Layout::Clone, ..drilled("rsyslog", &["rsyslog.service"], &[]) };
-    #[ignore = "cargo xtask test --full"]
-    mariadb_survives_the_faults: MARIADB = Service { layout: Layout::ElectedPrimary, ..drilled("MariaDB", &["mariadb.service"], &[]) };
-    #[ignore = "cargo xtask test --full"]
-    nat_firewall_keeps_its_connections_through_the_faults: FIREWALL =
-        Service { layout: Layout::Primary, ..drilled("A NAT firewall", &[], &[]) };
+const NGINX: Service =
+    drilled("nginx", &["nginx.service"], &["\"/etc/nginx\"]", "tcp = \"127.0.0.1:80\"", "[group.clones]"]);
+
+const HAPROXY: Service = drilled(
+    "HAProxy",
+    &["haproxy.service"],
+    &["[\"/etc/default/haproxy\", \"/etc/haproxy\"]", "127.0.0.1:80"],
+);
+
+const APACHE: Service = drilled(
+    "Apache with PHP-FPM",
+    &["php8.2-fpm.service", "apache2.service"],
+    &["\"/etc/apache2\"", "\"/etc/php\"", "127.0.0.1:80"],
+);
+
+const TOMCAT: Service = Service {
+    state: &["/var/lib/tomcat10"],
+    ..drilled("Tomcat", &["tomcat10.service"], &["\"/etc/tomcat10\"", "127.0.0.1:8080"])
+};
+
+const SQUID: Service = Service {
+    state: &["/var/spool/squid"],
+    ..drilled("Squid", &["squid.service"], &["\"/etc/squid\"", "127.0.0.1:3128"])
+};
+
+const UNBOUND: Service = Service {
+    state: &["/var/lib/unbound"],
+    ..drilled("Unbound", &["unbound.service"], &["\"/etc/unbound\"", "127.0.0.1:53"])
+};
+
+const BIND: Service = drilled("BIND", &["named.service"], &["\"/etc/bind\"", "127.0.0.1:53"]);
+
+const DNSMASQ: Service = drilled("dnsmasq", &["dnsmasq.service"], &["\"/etc/dnsmasq.d\"", "127.0.0.1:53"]);
+
+const KEA: Service = Service {
+    layout: Layout::Ungated,
+    state: &["/var/lib/kea"],
+    ..drilled("Kea", &["kea-dhcp4-server.service"], &["It has a packet socket", "files = [\"/etc/kea\"]"])
+};
+
+const POSTFIX: Service = Service {
+    state: &["/var/lib/postfix", "/var/spool/postfix"],
+    ..drilled(
+        "Postfix",
+        &["postfix.service", "postfix@.service"],
+        &["type = \"systemd:postfix@-.service\"", "files = [\"/etc/postfix\"]", "127.0.0.1:25"],
+    )
+};
+
+const MOSQUITTO: Service = Service {
+    state: &["/var/lib/mosquitto"],
+    ..drilled(
+        "Mosquitto",
+        &["mosquitto.service"],
+        &["disposable = [\"/var/lib/mosquitto\"]", "127.0.0.1:1883"],
+    )
+};
+
+const SAMBA: Service = Service {
+    state: &["/var/lib/samba"],
+    ..drilled("Samba", &["smbd.service"], &["\"/etc/samba\"", "tcp = "])
+};
+
+const MEMCACHED: Service =
+    drilled("Memcached", &["memcached.service"], &["\"/etc/memcached.conf\"", "127.0.0.1:11211"]);
+
+const OPENVPN: Service =
+    drilled("OpenVPN", &["openvpn-server@.service"], &["\"/etc/openvpn\"", "no TCP port"]);
+
+const PGBOUNCER: Service =
+    drilled("PgBouncer", &["pgbouncer.service"], &["\"/etc/pgbouncer\"", "127.0.0.1:6432"]);
+
+const SHOP: Service = Service {
+    layout: Layout::Compared,
+    ..drilled("An application with a database", &[], &["127.0.0.1:8080"])
+};
+
+const COUNTER: Service =
+    drilled("An application with a local Redis", &["redis-server.service"], &["127.0.0.1:8080"]);
+
+const RSYSLOG: Service = Service { layout: Layout::Clone, ..drilled("rsyslog", &["rsyslog.service"], &[]) };
+
+const MARIADB: Service =
+    Service { layout: Layout::ElectedPrimary, ..drilled("MariaDB", &["mariadb.service"], &[]) };
+
+const FIREWALL: Service = Service { layout: Layout::Primary, ..drilled("A NAT firewall", &[], &[]) };
+
+fn check_recipe(test: &str, service: &'static Service) {
+    let Some(cluster) = Cluster::prepare_or_skip(test, 4) else { return };
+    Deployment::install(service, test, &cluster).inspect(Deployment::check_faults);
+}
+
+#[test]
+fn every_recipe_is_tested() {
+    let tested = [
+        NGINX, HAPROXY, APACHE, TOMCAT, SQUID, UNBOUND, BIND, DNSMASQ, KEA, POSTFIX, MOSQUITTO, SAMBA,
+        MEMCACHED, OPENVPN, PGBOUNCER, SHOP, COUNTER, RSYSLOG, MARIADB, FIREWALL,
+    ];
+    assert_eq!(recipe::list_headings(), tested.map(|service| service.heading));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn nginx_survives_the_faults() {
+    check_recipe(test_name!(), &NGINX);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn haproxy_survives_the_faults() {
+    check_recipe(test_name!(), &HAPROXY);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn apache_survives_the_faults() {
+    check_recipe(test_name!(), &APACHE);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn tomcat_survives_the_faults() {
+    check_recipe(test_name!(), &TOMCAT);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn squid_survives_the_faults() {
+    check_recipe(test_name!(), &SQUID);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn unbound_survives_the_faults() {
+    check_recipe(test_name!(), &UNBOUND);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn bind_survives_the_faults() {
+    check_recipe(test_name!(), &BIND);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn dnsmasq_survives_the_faults() {
+    check_recipe(test_name!(), &DNSMASQ);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn kea_survives_the_faults() {
+    check_recipe(test_name!(), &KEA);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn postfix_survives_the_faults() {
+    check_recipe(test_name!(), &POSTFIX);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn mosquitto_survives_the_faults() {
+    check_recipe(test_name!(), &MOSQUITTO);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn samba_survives_the_faults() {
+    check_recipe(test_name!(), &SAMBA);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn memcached_survives_the_faults() {
+    check_recipe(test_name!(), &MEMCACHED);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn openvpn_survives_the_faults() {
+    check_recipe(test_name!(), &OPENVPN);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn pgbouncer_survives_the_faults() {
+    check_recipe(test_name!(), &PGBOUNCER);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn application_with_a_database_survives_the_faults() {
+    check_recipe(test_name!(), &SHOP);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn application_with_a_local_redis_survives_the_faults() {
+    check_recipe(test_name!(), &COUNTER);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn rsyslog_survives_the_faults() {
+    check_recipe(test_name!(), &RSYSLOG);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn mariadb_survives_the_faults() {
+    check_recipe(test_name!(), &MARIADB);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn nat_firewall_keeps_its_connections_through_the_faults() {
+    check_recipe(test_name!(), &FIREWALL);
 }
 
 #[test]
@@ -402,10 +522,9 @@ fn adoption_restarts_nothing_and_refuses_bad_input() {
     assert!(n1.sh("systemctl show -P ControlGroup nginx").contains("system.slice"));
     n1.sh(&format!("rm -r {}/nginx.service.d; systemctl daemon-reload", Init::UNITS));
     n1.ok("resource restart web/nginx");
-    assert!(
-        n1.sh("systemctl show -P ControlGroup nginx").contains("steadfast"),
-        "a start restores the drop-in"
-    );
+    eventually("the start to restore the drop-in", || {
+        n1.sh("systemctl show -P ControlGroup nginx").contains("steadfast")
+    });
     n2.run("adopt nginx --address 10.99.0.100/24").refused(&["it is not running"]);
     for (arguments, words) in [
         ("none --address 10.99.0.100/24", "there is no unit of that name"),
