@@ -238,6 +238,16 @@ impl AgentResource {
         }
     }
 
+    /// Creates the directories and the cgroup of an action, and removes the files that would block it.
+    fn prepare_node(&self, runs_dir: &Path) -> Result<Option<Cgroup>, Outcome> {
+        create_dirs(&self.shared.catalogue.paths().state, runs_dir)?;
+        let cgroup = self.cgroup()?;
+        if let Err(error) = super::conntrackd::remove_leftovers(&self.instance, cgroup.as_ref()) {
+            tracing::warn!(id = %self.instance.id, %error, "could not remove the files of a server that has exited");
+        }
+        Ok(cgroup)
+    }
+
     async fn run_action(
         &self,
         request: &Request,
@@ -253,18 +263,12 @@ impl AgentResource {
             return Outcome::failed(Failure::NotConfigured, why);
         }
         let runs = tools::runs_dir(&self.context.place.run_dir);
-        if let Err(why) = create_dirs(&paths.state, &runs) {
-            return why;
-        }
-        let cgroup = match self.cgroup() {
+        let cgroup = match self.prepare_node(&runs) {
             Ok(cgroup) => cgroup,
             Err(why) => return why,
         };
         let (deadline, id) = (request.deadline, &self.instance.id);
         let clone = self.clone_attributes(request.verb);
-        if let Err(error) = super::conntrackd::remove_leftovers(&self.instance, cgroup.as_ref()) {
-            tracing::warn!(%id, %error, "could not remove the files of a server that has exited");
-        }
         let call = ActionCall {
             action,
             level,
