@@ -22,6 +22,7 @@
 //! Read next: [`order`], [`runner`], [`executor`]; then [`leader`] and [`member`], the loops that drive them.
 
 pub mod config_change;
+pub mod digest;
 pub mod drill;
 pub mod executor;
 pub mod fencing;

@@ -151,6 +151,9 @@ pub struct ServiceFootprint {
     /// The private addresses that it connects to, or that its configuration names.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub backends: BTreeSet<SocketAddr>,
+    /// Why `files` is incomplete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<files::FootprintGap>,
 }
 
 /// A hash of the resource's definition. A footprint holds only under the same version, but outlasts a publication:
@@ -166,9 +169,7 @@ pub fn footprint_version(state: &ClusterState, id: &ResourceId) -> Option<u64> {
         hasher.update(format!("{name}={value}\n").as_bytes());
     }
 
-    let mut prefix = [0; 8];
-    hasher.finalize_xof().fill(&mut prefix);
-    Some(u64::from_le_bytes(prefix))
+    Some(crate::digest::to_short_digest(&hasher))
 }
 
 #[cfg(test)]

@@ -125,7 +125,7 @@ impl Books {
         for group in &state.spec.groups {
             let values = group.resources.iter().flat_map(|resource| resource.parameters.values());
             if values.flat_map(|value| value.secret_names()).any(is_changed) {
-                self.ledger.invalidate(now, &group.name);
+                self.ledger.record_new_secret(now, &group.name);
             }
         }
     }

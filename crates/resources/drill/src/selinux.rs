@@ -22,9 +22,13 @@ const DAEMON_TYPE: &str = "initrc_t";
 
 /// Says why a drill that passed is only partial: Podman must not find SELinux in the copy, so a wrong label goes unnoticed.
 pub fn describe_unconfined_drill(plan: &DrillPlan) -> Option<&'static str> {
+    describe_for_flag(plan, Path::new(ENFORCING_FLAG))
+}
+
+fn describe_for_flag(plan: &DrillPlan, enforcing_flag: &Path) -> Option<&'static str> {
     plan.image_store.as_ref()?;
     let mut mode = [0];
-    confined::open_file(Path::new(ENFORCING_FLAG)).and_then(|mut file| file.read_exact(&mut mode)).ok()?;
+    confined::open_file(enforcing_flag).and_then(|mut file| file.read_exact(&mut mode)).ok()?;
     (mode == *b"1").then_some("the services start, but a drill runs containers without SELinux")
 }
 
@@ -88,7 +92,27 @@ fn write_label(path: &Path, label: &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::with_type;
+    use super::*;
+    use resource_api::drill::ImageStore;
+
+    #[test]
+    fn only_a_drill_of_containers_on_an_enforcing_node_is_partial() {
+        let dir = tempfile::tempdir().unwrap();
+        let flag = dir.path().join("enforce");
+        let services: DrillPlan = serde_json::from_str(
+            r#"{"steps": [], "addresses": [], "cluster_mounts": [], "is_owner": false, "is_control": false}"#,
+        )
+        .unwrap();
+        let image_store =
+            Some(ImageStore { driver: "overlay".to_owned(), root: "/var/lib/containers".into() });
+        let containers = DrillPlan { image_store, ..services.clone() };
+        let is_partial = || [&services, &containers].map(|plan| describe_for_flag(plan, &flag).is_some());
+        assert_eq!(is_partial(), [false, false]);
+        fs::write(&flag, "0").unwrap();
+        assert_eq!(is_partial(), [false, false]);
+        fs::write(&flag, "1").unwrap();
+        assert_eq!(is_partial(), [false, true]);
+    }
 
     #[test]
     fn only_the_type_of_a_context_is_replaced() {

@@ -4,8 +4,9 @@ use super::faults::{Fault, FaultKind, Faults, NoteKind, summarize_faults};
 use super::plan::{check_drillable, definition_hash};
 use super::verdict::{Comparison, Progress};
 use super::{Finding, StandbyReport, StandbyVerdict};
+use crate::files::published_files;
 use model::desired::{ClusterSpec, GroupSpec};
-use model::stored::ClusterState;
+use model::stored::{ClusterState, FileSet};
 use model::{GroupName, Moment, NodeId, Timestamp};
 use resource_api::drill::Footprint;
 use resource_api::listener::{Listener, Transport};
@@ -107,9 +108,18 @@ pub struct Completed {
     pub awaited_listeners: BTreeSet<Listener>,
 }
 
+/// The published files and the secrets with which a drill starts a group.
+#[derive(Debug, Default)]
+struct Input {
+    published: Option<FileSet>,
+    /// Counts the changes of both.
+    version: u64,
+}
+
 #[derive(Debug, Default)]
 struct Entry {
     history: GroupHistory,
+    input: Input,
     is_owner: bool,
     is_standby: bool,
     /// A start has exceeded its whole timeout, and neither the result nor the input has changed since.
@@ -195,6 +205,8 @@ impl Ledger {
                 (entry.history.failed_start, entry.history.known_failure) = (None, failed_start);
             }
             entry.record_failed_start(now, failed_start);
+            entry.follow_published_files(now, published_files(state, group));
+
             // In maintenance mode, an administrator may be changing the service, or running it by hand.
             let is_managed = !(state.maintenance || state.spec.maintenance);
             let is_standby = own.is_none()
@@ -386,7 +398,7 @@ impl Ledger {
         });
         entry.owner_listeners = listeners;
         if is_void {
-            self.invalidate(now, group);
+            entry.invalidate(now);
         }
         is_void
     }
@@ -444,19 +456,39 @@ impl Ledger {
         }
     }
 
-    /// Voids the result of a group whose input has changed.
-    pub fn invalidate(&mut self, now: Moment, group: &GroupName) {
+    /// Voids the result of a group, and the drill that is running, because one of its secrets has changed.
+    pub fn record_new_secret(&mut self, now: Moment, group: &GroupName) {
         if let Some(entry) = self.groups.get_mut(group) {
-            entry.void_pass(now);
-            entry.current = None;
+            entry.input.version += 1;
+            entry.invalidate(now);
         }
+    }
+
+    /// Changes with a group's published files and secrets. A drill that spans a change proves nothing: its control, and
+    /// a takeover, would use the new ones.
+    pub fn input_version(&self, group: &GroupName) -> Option<u64> {
+        self.groups.get(group).map(|entry| entry.input.version)
     }
 }
 
 impl Entry {
     fn without_drills(self) -> Self {
-        let Self { history, faults, has_just_started, .. } = self;
-        Self { history, faults, has_just_started, ..Self::default() }
+        let Self { history, input, faults, has_just_started, .. } = self;
+        Self { history, input, faults, has_just_started, ..Self::default() }
+    }
+
+    fn follow_published_files(&mut self, now: Moment, published: Option<FileSet>) {
+        if self.input.published != published {
+            self.input = Input { published, version: self.input.version + 1 };
+            if self.finding.is_some() {
+                self.invalidate(now.plus(CHANGE_DELAY));
+            }
+        }
+    }
+
+    fn invalidate(&mut self, due: Moment) {
+        self.void_pass(due);
+        self.current = None;
     }
 
     /// A failure disproves the accepted findings, and calls a drill that passed into question.

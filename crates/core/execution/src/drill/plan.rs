@@ -158,7 +158,5 @@ pub fn definition_hash(group: &GroupSpec) -> u64 {
         }
     }
     hasher.update(group.policy.drill.to_string().as_bytes());
-    let mut prefix = [0; 8];
-    hasher.finalize_xof().fill(&mut prefix);
-    u64::from_le_bytes(prefix)
+    crate::digest::to_short_digest(&hasher)
 }

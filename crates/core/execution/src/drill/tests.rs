@@ -410,3 +410,28 @@ fn new_port_of_the_owner_voids_a_pass_that_did_not_open_it() {
     standby.ledger.record(at(28), &standby.web, finding, Some(drill));
     assert!(!standby.ledger.set_owner_listeners(at(32), &standby.web.name, [listener].into()));
 }
+
+#[test]
+fn publication_and_new_secret_void_a_pass_and_the_drill_that_is_running() {
+    let mut standby = Standby::new();
+    let name = standby.web.name.clone();
+    standby.record(10, StandbyVerdict::Passed);
+    let first = standby.ledger.input_version(&name);
+    standby.set_owner(20, OWNER);
+    assert_eq!(standby.ledger.input_version(&name), first);
+
+    Arc::make_mut(&mut standby.state.spec).groups[0].policy.files = vec!["/etc/a".parse().unwrap()];
+    let contents =
+        json!({"files": {"archive": "00".repeat(32), "scope": ["/etc/a"]}, "bytes": 1, "summary": ""});
+    let record =
+        json!({"versions": [{"number": 1, "at": Timestamp::default(), "by": "", "contents": contents}]});
+    standby.state.files.insert(name.clone(), serde_json::from_value(record).unwrap());
+    standby.set_owner(30, OWNER);
+    let second = standby.ledger.input_version(&name);
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(StandbyVerdict::Outdated), Some(32)));
+
+    standby.record(32, StandbyVerdict::Passed);
+    standby.ledger.record_new_secret(at(40), &name);
+    assert_eq!((standby.verdict(), standby.due_second()), (Some(StandbyVerdict::Outdated), Some(40)));
+    assert!(first < second && second < standby.ledger.input_version(&name));
+}

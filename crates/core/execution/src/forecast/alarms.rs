@@ -119,15 +119,12 @@ pub struct ProtectionHistory {
 impl ProtectionHistory {
     /// The groups that have been protected under the current design. Clears the history if the design has changed.
     pub fn protected_groups(&mut self, state: &ClusterState) -> &BTreeSet<GroupName> {
-        // Nodes exchange the value, so it must not depend on the Rust version, as that of `DefaultHasher` does.
         let mut hasher = blake3::Hasher::new();
         hasher.update(state.declaration.as_bytes());
         for (id, _) in state.members() {
             hasher.update(&id.0.to_le_bytes());
         }
-        let mut prefix = [0; 8];
-        hasher.finalize_xof().fill(&mut prefix);
-        let design = u64::from_le_bytes(prefix);
+        let design = crate::digest::to_short_digest(&hasher);
         if std::mem::replace(&mut self.design, design) != design {
             self.groups.clear();
         }

@@ -31,6 +31,18 @@ pub enum FileContent {
     Other,
 }
 
+/// A source of facts about a service's files that has failed on its owner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "kebab-case")]
+pub enum FootprintGap {
+    #[error("it is unknown which files it reads, because the owner cannot trace them; see the owner's log")]
+    FileTrace,
+    #[error(
+        "it is unknown which of its files are packaged, because the owner cannot read its package database"
+    )]
+    PackageDatabase,
+}
+
 /// How a standby's package differs from the one that has installed a file on the owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PackageMatch {
@@ -115,7 +127,7 @@ impl FileFinding {
 }
 
 #[cfg(test)]
-crate::golden::formats!("observed-files": UsedFile, FileContent);
+crate::golden::formats!("observed-files": UsedFile, FileContent, FootprintGap);
 
 #[cfg(test)]
 mod tests {

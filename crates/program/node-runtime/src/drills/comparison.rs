@@ -85,17 +85,25 @@ impl FileComparison {
                 faults.extend(
                     findings.into_iter().take(FAULTS_MAX).map(|(path, it)| to_fault(resource, path, &it)),
                 );
-                faults.extend(socket_error.as_ref().filter(|_| !is_owner).map(|error| Fault {
-                    resource: resource.name.clone(),
-                    kind: FaultKind::Note(NoteKind::Unknown),
-                    text: format!("it is unknown whether its ports are free: {error}"),
-                    step: None,
-                }));
+                if !is_owner {
+                    faults.extend(note_unknown_facts(resource, footprint, socket_error.as_ref()));
+                }
             }
             self.faults.extend((!faults.is_empty()).then(|| (group.clone(), faults)));
         }
         (self.input, self.due) = ((footprints.clone(), standbys), clock::moment().plus(COMPARISON_INTERVAL));
     }
+}
+
+fn note_unknown_facts(
+    resource: &ResourceChecks,
+    footprint: &ServiceFootprint,
+    socket_error: Option<&std::io::Error>,
+) -> impl Iterator<Item = Fault> {
+    let ports = socket_error.map(|error| format!("it is unknown whether its ports are free: {error}"));
+    let texts = ports.into_iter().chain(footprint.gap.map(|gap| gap.to_string()));
+    let kind = FaultKind::Note(NoteKind::Unknown);
+    texts.map(move |text| Fault { resource: resource.name.clone(), kind, text, step: None })
 }
 
 /// The findings that prevent a takeover come first. Published files have checks and alarms of their own.

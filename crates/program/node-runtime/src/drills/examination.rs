@@ -6,7 +6,7 @@ use super::{Drills, off_thread, open_books, publish};
 use crate::drill_turns::Urgency;
 use crate::member::LocalMember;
 use drill::DrillError;
-use execution::drill::ledger::Completed;
+use execution::drill::ledger::{Completed, Ledger};
 use execution::drill::plan::{
     Undrillable, count_start_steps, definition_hash, plan_drill, with_listeners, with_timeout_limit,
 };
@@ -220,6 +220,7 @@ fn find_wrong_image(node: &LocalMember, group: &GroupName) -> Option<String> {
 
 /// Drills a group, which has its runtime names, and records the verdict.
 pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Urgency) -> Examination {
+    let input_version = open_books(drills).await.ledger.input_version(&group.name);
     let state = drills.node.runtime_state().map_err(Refusal::from);
     let plan = match state.and_then(|state| local_plan(drills, &state, group)) {
         Ok(plan) => with_published_files(drills, group, plan).await,
@@ -230,8 +231,11 @@ pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Ur
     let plan = with_listeners(plan, open_books(drills).await.ledger.owner_listeners(&group.name));
     let is_slow = open_books(drills).await.ledger.history_of(group).is_some_and(|history| history.is_slow);
     let short = with_timeout_limit(plan.clone(), if is_slow { u64::MAX } else { FIRST_ATTEMPT_MS });
-    let (drill, first) =
-        (Drill { drills, group, plan: &plan, urgency }, run_confirmed(drills, &short, urgency).await);
+    let drill = Drill { drills, group, plan: &plan, urgency, input_version };
+    let first = run_confirmed(drills, &short, urgency).await;
+    if drill.has_outdated_input(&open_books(drills).await.ledger) {
+        return drill.record(None).await;
+    }
     let failure = first.as_ref().ok().and_then(|result| result.failure.as_ref());
     let cut_short = failure.filter(|it| it.is_timeout && short.steps.get(it.step) != plan.steps.get(it.step));
     let Some(step) = cut_short.map(|failure| failure.step) else {
@@ -275,12 +279,18 @@ struct Drill<'a> {
     group: &'a GroupSpec,
     plan: &'a DrillPlan,
     urgency: Urgency,
+    /// The [`Ledger::input_version`] before the plan was made.
+    input_version: Option<u64>,
 }
 
 /// A judged drill; `None` if it was interrupted.
 type Judged = Option<(Examination, Option<Completed>)>;
 
 impl Drill<'_> {
+    fn has_outdated_input(self, ledger: &Ledger) -> bool {
+        ledger.input_version(&self.group.name) != self.input_version
+    }
+
     fn awaited_listeners(self) -> BTreeSet<Listener> {
         match self.plan.steps.last() {
             Some(DrillStep::Listeners(listeners)) => listeners.clone(),
@@ -334,7 +344,9 @@ impl Drill<'_> {
             && (has_moved_here
                 || self.urgency == Urgency::Background && super::is_being_changed(drills).await);
         let mut books = open_books(drills).await;
-        let Some((examination, completed)) = judged.filter(|_| !is_void) else {
+        let Some((examination, completed)) =
+            judged.filter(|_| !is_void && !self.has_outdated_input(&books.ledger))
+        else {
             books.ledger.postpone(clock::moment(), &group.name);
             return Examination::new(
                 StandbyVerdict::Inconclusive,

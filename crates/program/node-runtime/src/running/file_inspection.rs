@@ -132,22 +132,23 @@ impl<'c> FilePass<'c> {
         self.inspection.resolve(path)
     }
 
-    /// Finds the packages of those files that are new or have changed. If the database cannot be read, they have none.
-    pub(crate) fn look_up_packages<'p>(&mut self, paths: impl Iterator<Item = &'p PathBuf>) {
+    /// Finds the packages of those files that are new or have changed. After an error, the next pass asks again.
+    pub(crate) fn look_up_packages<'p>(
+        &mut self,
+        paths: impl Iterator<Item = &'p PathBuf>,
+    ) -> Result<(), packages::DatabaseError> {
         let is_new =
             |path: &&PathBuf| matches!(self.find_cached(path), Ok(Some(CachedFile { package: None, .. })));
         let new: BTreeSet<PathBuf> = paths.filter(is_new).cloned().collect();
         if new.is_empty() {
-            return;
+            return Ok(());
         }
-        let owners = packages::Packages::read(Path::new("/")).0.file_owners(&new);
-        let mut owners = owners.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot find the packages of the files that services use");
-            Default::default()
-        });
+        let (database, errors) = packages::Packages::read(Path::new("/"));
+        let mut owners = errors.into_iter().next().map_or_else(|| database.file_owners(&new), Err)?;
         for (path, file) in self.cache.0.iter_mut().filter(|(path, _)| new.contains(*path)) {
             file.package = Some(owners.remove(path).map(|owner| owner.package));
         }
+        Ok(())
     }
 
     pub(crate) fn read_content(&mut self, path: &Path) -> io::Result<Arc<Content>> {
@@ -242,7 +243,5 @@ pub(super) fn find_named_paths(text: &str) -> BTreeSet<PathBuf> {
 }
 
 fn compute_digest(bytes: &[u8]) -> u64 {
-    let mut prefix = [0; 8];
-    blake3::Hasher::new().update(bytes).finalize_xof().fill(&mut prefix);
-    u64::from_le_bytes(prefix)
+    execution::digest::to_short_digest(blake3::Hasher::new().update(bytes))
 }

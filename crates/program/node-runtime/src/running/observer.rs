@@ -171,9 +171,12 @@ impl Observer {
             packet_sockets.as_ref().is_ok_and(|inodes| self.follow_packet_sockets(inodes));
         let (sample, mut result) = NodeSample::read(now, self.packet_sockets.keys().copied().collect());
         result = result.and(packet_sockets.map(drop));
+        if self.trace.take_if(|trace| trace.has_failed()).is_some() {
+            tracing::warn!("the trace of the files that services read has ended; restart the daemon");
+        }
         for service in self.services.values_mut().filter(|service| service.run.state.is_serving()) {
             result = result.and(service.take_sample(&sample, state));
-            service.follow_trace(self.trace.as_ref().filter(|trace| !trace.has_failed()));
+            service.follow_trace(self.trace.as_ref());
             if has_new_packet_socket {
                 service.next_scan = now;
             }

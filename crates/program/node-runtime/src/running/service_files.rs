@@ -5,7 +5,7 @@ use super::file_inspection::{FileCache, FilePass, find_named_paths};
 use super::linked_paths::LinkedPaths;
 use super::{LocalResources, footprints};
 use crate::tasks::off_thread;
-use execution::observation::files::{FileContent, UsedFile};
+use execution::observation::files::{FileContent, FootprintGap, UsedFile};
 use execution::observation::network::{find_named_backends, select_backends};
 use execution::observation::{ServiceFootprint, footprint_version};
 use model::Timestamp;
@@ -34,6 +34,7 @@ pub(super) struct ServiceUsage {
     pub(super) paths: BTreeSet<PathBuf>,
     pub(super) backends: BTreeSet<SocketAddr>,
     pub(super) command_lines: Arc<str>,
+    pub(super) gap: Option<FootprintGap>,
 }
 
 /// The user of a service's unprivileged processes.
@@ -85,7 +86,10 @@ fn describe_changes(
     usage: &UsageByResource,
     known: &footprints::Snapshot,
 ) -> Vec<(ResourceId, u64, ServiceFootprint)> {
-    pass.look_up_packages(usage.values().flat_map(|it| &it.paths));
+    let package_gap = pass.look_up_packages(usage.values().flat_map(|it| &it.paths)).err().map(|error| {
+        tracing::warn!(%error, "cannot find the packages of the files that services use");
+        FootprintGap::PackageDatabase
+    });
     let arguments = usage.values().flat_map(|it| find_named_paths(&it.command_lines));
     links.update(&mut pass, usage.values().flat_map(|it| &it.paths), arguments.collect());
     let mut user_names = BTreeMap::new();
@@ -95,7 +99,8 @@ fn describe_changes(
             user_names.entry(uid).or_insert_with(|| process::find_local_user_name(uid)).clone()
         });
         let listeners = known.get(id).map(|it| it.listeners.clone()).unwrap_or_default();
-        let footprint = ServiceFootprint { listeners, ..describe_usage(&mut pass, links, usage, user) };
+        let gap = usage.gap.or(package_gap);
+        let footprint = ServiceFootprint { listeners, gap, ..describe_usage(&mut pass, links, usage, user) };
         if known.get(id).map(Arc::as_ref) != Some(&footprint)
             && footprint_version(state, id) == Some(usage.version)
         {
@@ -132,5 +137,5 @@ fn describe_usage(
     }
     let backends = &usage.backends | &select_backends(named.into_iter());
     let ServiceUsage { version, started_at, .. } = *usage;
-    ServiceFootprint { version, listeners: BTreeSet::new(), started_at, user, files, backends }
+    ServiceFootprint { version, started_at, user, files, backends, ..ServiceFootprint::default() }
 }

@@ -1,6 +1,7 @@
 //! Collects the files and the backends that one run of a service uses.
 
 use crate::running::service_files::{ServiceUsage, ServiceUser};
+use execution::observation::files::FootprintGap;
 use execution::observation::network::BackendWatch;
 use execution::observation::{Origin, ServiceFootprint};
 use model::Timestamp;
@@ -24,6 +25,8 @@ pub(super) struct UsageWatch {
     user: Option<ServiceUser>,
     /// The command lines; `None` until they and the memory maps have been read.
     command_lines: Option<Arc<str>>,
+    /// Set for the rest of the run, because the service may have read a file meanwhile.
+    gap: Option<FootprintGap>,
     has_changed: bool,
 }
 
@@ -41,7 +44,16 @@ impl UsageWatch {
         };
         let (now, backends) = (Instant::now(), BackendWatch::default());
         let began = now.checked_sub(START_NOTICE_DELAY).unwrap_or(now);
-        Self { began, started_at, files, backends, user: None, command_lines: None, has_changed: true }
+        Self {
+            began,
+            started_at,
+            files,
+            backends,
+            user: None,
+            command_lines: None,
+            gap: None,
+            has_changed: true,
+        }
     }
 
     pub(super) fn mark_changed(&mut self) {
@@ -49,7 +61,11 @@ impl UsageWatch {
     }
 
     pub(super) fn follow_trace(&mut self, trace: Option<&FileTrace>, roots: &[PathBuf]) {
-        let uses = trace.map(|trace| trace.take_uses(roots, self.began)).unwrap_or_default();
+        let Some(trace) = trace else {
+            self.has_changed |= self.gap.replace(FootprintGap::FileTrace).is_none();
+            return;
+        };
+        let uses = trace.take_uses(roots, self.began);
         if self.files.forget_before_reload(&uses) {
             // The next scan adds the libraries again, which a reload does not open.
             (self.command_lines, self.has_changed) = (None, true);
@@ -87,6 +103,22 @@ impl UsageWatch {
             paths: self.files.list_needed(),
             backends: self.backends.list_backends(),
             command_lines: self.command_lines.clone().unwrap_or_default(),
+            gap: self.gap,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usage_without_a_trace_is_reported_as_incomplete_once() {
+        let mut watch = UsageWatch::new(Origin::Inherited, None);
+        assert_eq!(watch.take_changes(1).unwrap().gap, None);
+        watch.follow_trace(None, &[]);
+        assert_eq!(watch.take_changes(1).unwrap().gap, Some(FootprintGap::FileTrace));
+        watch.follow_trace(None, &[]);
+        assert!(watch.take_changes(1).is_none());
     }
 }

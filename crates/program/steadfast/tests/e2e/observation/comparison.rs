@@ -216,3 +216,15 @@ fn each_node_follows_its_own_links_and_a_reload_ends_the_need_for_a_file() {
     n1.sh("pkill -HUP -f '^/usr/bin/python3 /opt/app/run'");
     ["n2", "n3"].into_iter().for_each(|node| wait_until_equal(n1, node));
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn evidence_is_unknown_while_the_owner_cannot_read_its_package_database() {
+    let cluster = formed!(3);
+    cluster.node(1).sh("cd /var/lib/dpkg; mv status saved; mkdir status");
+    let [n1, ..] = start_app(&cluster, "", NO_DRILL);
+    wait_for_evidence(n1, "n2", &EvidenceBasis::Static, "the owner cannot read its package database");
+    assert_eq!(n1.status().alarms, []);
+    n1.sh("cd /var/lib/dpkg; rmdir status; mv saved status");
+    wait_until_equal(n1, "n2");
+}

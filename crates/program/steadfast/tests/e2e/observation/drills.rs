@@ -1,9 +1,11 @@
 //! A drill starts what a takeover would start, and its failure is compared with that on the owner.
 
+// needs-packages: procps
+
 use super::{SETTINGS, configuration, start_app};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
-use api::{DrillOutcome, DrillVerdict};
+use api::{DrillOutcome, DrillVerdict, EvidenceBasis};
 use lab::Init;
 
 #[track_caller]
@@ -72,4 +74,62 @@ fn port_of_a_required_unit_that_runs_on_every_node_is_no_obstacle() {
     n2.sh("systemctl start other");
     eventually("the other program", || n2.sh("ss -Hltn").contains(":8080"));
     expect_drill(n1, DrillVerdict::Failed, "TCP port 8080");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn publication_during_a_drill_causes_no_alarm() {
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    for (node, settings) in [(n1, "s = create_server(('', 8080))"), (n2, ""), (n3, "")] {
+        node.write_file("/opt/app/run", super::PROGRAM);
+        node.write_file(SETTINGS, settings);
+        node.sh("chmod 755 /opt/app/run");
+    }
+    let check = "[[group.resource]]\nname = \"check\"\ntype = \"health-check\"\ntcp = \"127.0.0.1:8080\"\n\
+                 online_within = \"15s\"";
+    n1.apply(&configuration(&format!("files = [\"{SETTINGS}\"]"), check)).ok();
+    eventually("the drill with the standby's own file", || {
+        n2.try_sh("pgrep -f '/opt/app/ru[n]'").code == Some(0)
+    });
+    n1.ok("files publish web --skip-drill");
+    eventually("both standbys to pass", || {
+        let evidence = n1.group("web").protection.map(|it| it.evidence).unwrap_or_default();
+        evidence.iter().filter(|it| it.basis == EvidenceBasis::Drill).count() == 2
+    });
+    assert_eq!([n2, n3].map(|node| node.events_with_id(events::DrillFailed::ENTRY.id)), [[], []]);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn drill_has_the_drop_ins_and_dependencies_that_generators_write() {
+    let cluster = hosts!(3);
+    let nodes @ [n1, n2, _] = cluster.all::<3>();
+    let Some(()) = cluster.form_under_systemd(&nodes) else { return };
+    let generator = format!(
+        "#!/bin/sh\ncd $1; mkdir app.service.d app.service.requires\n\
+         printf '[Service]\\nEnvironment=PORT=8080\\n' >app.service.d/port.conf\n\
+         ln -s {}/setup.service app.service.requires/\n",
+        Init::UNITS
+    );
+    let units = [
+        ("setup", "[Unit]\nBefore=app.service\n[Service]\nType=oneshot\nExecStart=/opt/app/setup\n"),
+        ("app", "[Service]\nExecStart=/usr/bin/python3 -m http.server ${PORT}\n"),
+    ];
+    for node in nodes {
+        node.sh("mkdir -p /run/systemd/system-generators /opt/app");
+        node.write_script("/run/systemd/system-generators/app", &generator);
+        node.write_script("/opt/app/setup", "#!/bin/sh\n");
+        for (name, text) in units {
+            node.write_file(&format!("{}/{name}.service", Init::UNITS), text);
+        }
+        node.sh("systemctl daemon-reload");
+    }
+    let file = configuration("", "");
+    let (group, _) = file.split_once("type =").unwrap();
+    n1.apply(&format!("{group}type = \"systemd:app\"\n")).ok();
+    eventually("the generated port", || n1.sh("ss -Hltn").contains(":8080"));
+    expect_drill(n1, DrillVerdict::Passed, "");
+    n2.write_script("/opt/app/setup", "#!/bin/sh\nexit 1\n");
+    expect_drill(n1, DrillVerdict::Failed, "it starts on n3");
 }

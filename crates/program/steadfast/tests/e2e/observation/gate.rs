@@ -5,6 +5,7 @@
 use super::{SETTINGS, configuration, start_app};
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::wait_until_group_on;
+use crate::e2e::mixed_versions::Released;
 use crate::e2e::reconfiguration::{takeover_ms, wait_until_gated};
 use crate::e2e::watchdog::signal;
 use events::{TakeoverNotSafe, WatchdogArmed};
@@ -133,4 +134,23 @@ fn mariadb_that_runs_as_debians_unit_is_behind_the_gate_only_after_a_restart() {
          config = \"/etc/mysql/my.cnf\"\ndatadir = \"/var/lib/mysql\"\npid = \"/run/mysqld/mysqld.pid\"\n\
          socket = \"/run/mysqld/mysqld.sock\"\n",
     );
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn upgrade_lists_the_groups_whose_services_escape_their_gate() {
+    let Some(released) = Released::find(test_name!()) else { return };
+    let cluster = hosts!(1);
+    let n1 = cluster.node(1);
+    n1.start_program(&released.program);
+    n1.ok("init --name shop");
+    n1.write_script("/opt/app/run", super::PROGRAM);
+    n1.write_file(SETTINGS, PACKET_SOCKET);
+    n1.apply(&configuration("", "exclusive = \"gate\"").replace(", \"n2\"", "")).ok();
+    wait_until_gated(n1);
+    n1.stop();
+    n1.start();
+    wait_until_gated(n1);
+    let upgraded = n1.run("cluster upgrade").exited(0);
+    assert!(upgraded.stderr.contains("a takeover of web now waits"), "{}", upgraded.stderr);
 }
