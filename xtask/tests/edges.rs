@@ -20,7 +20,7 @@ const USED_EVERYWHERE: &str = "nonpoison";
 const USED_FOR_FILES: &str = "optional-fs";
 
 /// Crates of pure decisions: values in, values out.
-const PURE: [&str; 13] = [
+const PURE: [&str; 14] = [
     "articles",
     "baselines",
     "continuity",
@@ -32,6 +32,7 @@ const PURE: [&str; 13] = [
     "membership",
     "model",
     "planner",
+    "replica-supervision",
     "replication",
     "store",
 ];

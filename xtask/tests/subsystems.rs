@@ -1,4 +1,5 @@
-//! The subsystems of `node-runtime` form no cycle, and no task receives all of them.
+//! The subsystems of `node-runtime` form no cycle, and no task receives all of them. Nor do the modules of the resource
+//! type `postgresql` form one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +73,24 @@ fn modules_of_the_runtime_form_no_cycle() {
     let reexport = graph.values().flatten().find(|used| !graph.contains_key(*used) && *used != "golden");
     assert_eq!(reexport, None, "a re-export hides a dependency; name its module");
     assert!(graph["leases"].contains("running"), "the imports were not recognized");
+    assert_eq!(cycles(graph), Graph::new(), "move the shared item into a lower module");
+}
+
+#[test]
+fn modules_of_the_postgresql_type_form_no_cycle() {
+    let mut graph = Graph::new();
+    for path in
+        product_files().filter(|path| path.starts_with("crates/resources/monitor/src/types/postgresql"))
+    {
+        let module = path.file_stem().unwrap().to_string_lossy().into_owned();
+        graph.insert(module, first_segments(&without_comments(&read(&path)), "super::"));
+    }
+    assert_eq!(
+        graph.values().flatten().find(|used| !graph.contains_key(*used)),
+        None,
+        "the parent uses all modules"
+    );
+    assert!(graph["driver"].contains("server"), "the imports were not recognized");
     assert_eq!(cycles(graph), Graph::new(), "move the shared item into a lower module");
 }
 

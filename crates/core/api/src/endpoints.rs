@@ -222,6 +222,9 @@ promotion {
     /// cannot be promoted, or if the loss is not accepted. In a dry run, `text` describes the loss.
     PROMOTE_GROUP: Post "/v1/groups/{name}/promote" path(name: &GroupName) body(request: PromoteRequest) -> Changed,
         Administrator, client(promote_group, CLUSTER_TIMEOUT);
+    /// Makes a replica of a `postgresql` group set its data aside and clone the primary. It does not wait for that.
+    RECLONE_REPLICA: Post "/v1/groups/{name}/reclone" path(name: &GroupName) body(request: RecloneRequest) -> Changed,
+        Administrator, client(reclone_replica, CLUSTER_TIMEOUT);
 }
 
 cluster_stop {

@@ -60,7 +60,9 @@ pub use preview::{Destination, GroupEffect, GroupOutcome, Intent, Preview};
 pub use problem::{Problem, ProblemKind};
 pub use protection::{LossOutcome, NodeLoss, Protection, ProtectionMechanism, ProtectionState};
 pub use recovery::{BackupInfo, BackupQuery, DiscoverRequest, DiscoveredAddress, RestoreResponse};
-pub use replication::{PromoteRequest, ReplicaRole, ReplicaState, ReplicaStatus, SourceStatus};
+pub use replication::{
+    PromoteRequest, RecloneRequest, ReplicaRole, ReplicaState, ReplicaStatus, SourceStatus,
+};
 pub use report::{REPORT_MISSING_PREFIX, REPORT_README, ReportQuery, report_name};
 pub use resource_types::{ParameterInfo, ResourceTypeInfo, TypeOnNode, TypeQuery, Types};
 pub use rollouts::{

@@ -26,8 +26,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The protocol version from which nodes observe their services.
-pub const OBSERVATION_PROTOCOL: u32 = 5;
+pub use model::stored::OBSERVATION_PROTOCOL;
 
 /// The kinds of resources that are observed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,6 +16,9 @@ use replication::record::{RecordError, check_node};
 /// The promotion score of a current instance of a built-in type. Each preferred owner before it subtracts one.
 const CURRENT_SCORE: i32 = 1_000;
 
+/// The deduction for an instance of which a database refuses clients. It may still serve the others.
+const CANNOT_SERVE_PENALTY: i32 = 500;
+
 /// The assumed speed of replay. PostgreSQL replays with one process, and is slower than this only if it waits for a disk.
 const REPLAY_BYTES_PER_SEC: u64 = 16 << 20;
 
@@ -84,18 +87,19 @@ impl<'a> ReplicatedGroup<'a> {
                 continue;
             };
             if self.tracking == ReplicaTracking::BuiltIn {
-                // Consent is the last resort of an administrator, so a current instance that appears meanwhile wins.
-                let score = CURRENT_SCORE - preference_rank(self.spec, &instance.node);
-                instance.promotion = Some(if self.record.consent == id { 0 } else { score });
+                instance.promotion = Some(self.score_candidate(own, &instance.node));
             }
             // The state of an instance changes during its promotion, which the cluster database checks itself.
             let is_promoted = instance.primary || (instance.chosen && own.report.is_some());
             let awaits_primary =
                 has_primary && delays_move && view.move_target.as_ref() == Some(&instance.node);
-            let veto = self.find_veto(own).or(awaits_primary.then_some(Veto::AwaitsPrimary));
+            let veto = (has_primary && self.serves_worse_than_primary(own)).then_some(Veto::CannotServe);
+            let veto = veto.or_else(|| self.find_veto(own)).or(awaits_primary.then_some(Veto::AwaitsPrimary));
             if let Some(veto) = veto.filter(|_| !is_promoted) {
                 instance.promotion = None;
-                if has_primary && own.report.is_some_and(|report| report.state == ReplicationState::Streaming)
+                if has_primary
+                    && veto != Veto::CannotServe
+                    && own.state() == Some(ReplicationState::Streaming)
                 {
                     view.replication.catching_up.push(instance.node.clone());
                 }
@@ -115,6 +119,25 @@ impl<'a> ReplicatedGroup<'a> {
             let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
             view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
         }
+    }
+
+    fn score_candidate(&self, own: &Candidate<'_>, node: &NodeName) -> i32 {
+        let score = CURRENT_SCORE - preference_rank(self.spec, node);
+        match own.report {
+            // Consent is the last resort of an administrator, so a current instance that appears meanwhile wins.
+            _ if self.record.consent == Some(own.node) => 0,
+            // A primary decides itself when it gives up its role.
+            Some(report) if report.cannot_serve && report.state != ReplicationState::Primary => {
+                score - CANNOT_SERVE_PENALTY
+            }
+            _ => score,
+        }
+    }
+
+    fn serves_worse_than_primary(&self, own: &Candidate<'_>) -> bool {
+        let mut reports = self.candidates.iter().filter_map(|other| other.report);
+        own.report.is_some_and(|report| report.cannot_serve)
+            && !reports.any(|report| report.state == ReplicationState::Primary && report.cannot_serve)
     }
 
     /// Records whether the primary should give up its role, or cannot.
@@ -213,6 +236,7 @@ impl<'a> ReplicatedGroup<'a> {
             Veto::AwaitsPrimary => {
                 format!("the move to {node} waits for a checkpoint, or for copies of logical slots")
             }
+            Veto::CannotServe => format!("a database on {node} accepts no connections"),
             Veto::Behind(other) => format!("{node} is behind {}", self.display_name(*other)),
             Veto::AwaitsFirstReport(other) => {
                 risky(format!("waits for {} to report whether it has data", self.display_name(*other)))

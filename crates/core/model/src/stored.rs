@@ -102,5 +102,8 @@ pub use state::{
     TokenRecord, TypeProblem,
 };
 pub use storage::StorageReach;
-pub use version::{DOCUMENT_VERSION, DocumentError, PROTOCOL, ProtocolRange, SoftwareVersion, Versioned};
+pub use version::{
+    DOCUMENT_VERSION, DocumentError, OBSERVATION_PROTOCOL, PROTOCOL, ProtocolRange, SoftwareVersion,
+    Versioned,
+};
 pub use vote_place::VotePlace;

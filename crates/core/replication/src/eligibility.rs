@@ -17,7 +17,8 @@ pub struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    fn state(&self) -> Option<ReplicationState> {
+    /// `None` without a report.
+    pub fn state(&self) -> Option<ReplicationState> {
         self.report.map(|report| report.state)
     }
 
@@ -51,6 +52,8 @@ pub enum Veto {
     FollowsSource,
     /// It is the target of a move, which the running primary is still preparing.
     AwaitsPrimary,
+    /// One of its databases refuses clients, unlike on the running primary.
+    CannotServe,
 }
 
 fn is_running(state: ReplicationState) -> bool {
@@ -96,10 +99,13 @@ pub fn check_candidate(
 
 /// Rule 7: the first primary is the only node with data, or any node if all are empty.
 fn check_first_primary(own: Option<&DataIdentity>, other: &Candidate<'_>) -> Result<(), Veto> {
+    let has_data = other.report.is_some_and(|report| report.identity.is_some());
     match (own, other.state()) {
         (_, Some(ReplicationState::Empty)) => Ok(()),
         (Some(_), Some(ReplicationState::Idle)) => Err(Veto::SeveralDatabases(other.node)),
-        (None, Some(ReplicationState::Idle)) => Err(Veto::DataElsewhere(other.node)),
+        (None, state) if has_data || state == Some(ReplicationState::Idle) => {
+            Err(Veto::DataElsewhere(other.node))
+        }
         _ => Err(Veto::AwaitsFirstReport(other.node)),
     }
 }

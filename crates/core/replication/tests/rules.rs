@@ -78,6 +78,8 @@ fn first_primary_needs_a_report_from_every_node() {
     assert_eq!(check_pair(&record, &empty, Some(&empty), true), Ok(()));
     assert_eq!(check_pair(&record, &data, Some(&empty), true), Ok(()));
     assert_eq!(check_pair(&record, &empty, Some(&data), true), Err(Veto::DataElsewhere(N2)));
+    let blocked = ReplicationReport { state: ReplicationState::Blocked, ..data.clone() };
+    assert_eq!(check_pair(&record, &empty, Some(&blocked), true), Err(Veto::DataElsewhere(N2)));
     assert_eq!(check_pair(&record, &data, Some(&data), true), Err(Veto::SeveralDatabases(N2)));
     assert_eq!(check_pair(&ReplicaRecord { consent: Some(N1), ..record }, &data, Some(&data), true), Ok(()));
 }

@@ -1,9 +1,17 @@
 //! The messages by which an instance of a replicated group and the daemon keep the replica record.
 
 use model::stored::{ReplicaRecord, ReplicaRequest, ReplicationReport};
-use model::{NodeId, Secret};
+use model::{GroupName, NodeId, Secret};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
+
+/// The subject of the node attribute by which an administrator requests a new clone. The instance deletes it.
+pub const CLONE_REQUEST_SUBJECT: &str = "clone-request";
+
+/// The name of a node attribute about the instance of a group, which has its runtime name.
+pub fn attribute_name(subject: &str, group: &GroupName) -> String {
+    format!("steadfast-{subject}-{group}")
+}
 
 /// The state of a replicated group, as the daemon knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

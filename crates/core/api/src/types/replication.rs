@@ -130,6 +130,14 @@ word_enum! {
     }
 }
 
+/// A request to replace the data of a replica with a new clone of the primary.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecloneRequest {
+    /// The node of the replica.
+    #[schema(value_type = String)]
+    pub on: NodeName,
+}
+
 /// A request to promote an instance although it may lack acknowledged writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PromoteRequest {

@@ -310,6 +310,14 @@ pub(super) static TYPES: &[ResourceType] = &[
             )
             .live(),
             optional(
+                "service_timeout",
+                Kind::Duration { min_ms: 3_000, max_ms: 3_600_000 },
+                "15s",
+                "How long the primary may refuse clients before a replica takes over.",
+            )
+            .live()
+            .since(5),
+            optional(
                 "bin_directory",
                 Kind::Path,
                 "detected automatically",

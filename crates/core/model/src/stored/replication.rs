@@ -165,6 +165,9 @@ pub struct ReplicationReport {
     /// The instance has rejected the current parameters of its resource, and keeps earlier ones. Since protocol 4.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub rejects_parameters: bool,
+    /// A database of the instance refuses clients. [`Self::problem`] has the cause. Since protocol 5.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cannot_serve: bool,
 }
 
 /// The state of a primary outside the cluster, as an instance that follows it has observed it.

@@ -71,6 +71,9 @@ impl<T: DeserializeOwned> Versioned<T> {
 /// * 5: this release.
 pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 5 };
 
+/// The protocol version from which nodes observe their services.
+pub const OBSERVATION_PROTOCOL: u32 = 5;
+
 /// An inclusive range of protocol versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtocolRange {

@@ -91,8 +91,9 @@ impl Samples for ReplicationReport {
             percent_done: Some(42),
             problem: Some("the disk is full".to_owned()),
             rejects_parameters: true,
+            cannot_serve: false,
         };
-        vec![Self::default(), full]
+        vec![Self::default(), full, Self { cannot_serve: true, ..Self::default() }]
     }
 }
 

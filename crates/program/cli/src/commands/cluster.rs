@@ -13,9 +13,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The protocol version from which nodes observe their services.
-const OBSERVATION_PROTOCOL: u32 = 5;
-
 /// The time in which the owners observe their services, and report the result.
 const FIRST_OBSERVATION_DELAY: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -109,7 +106,7 @@ async fn upgrade(
         for line in protocol_features::describe(upgraded.before, upgraded.version) {
             context.out.message(&line);
         }
-        if (upgraded.before + 1..=upgraded.version).contains(&OBSERVATION_PROTOCOL) {
+        if (upgraded.before + 1..=upgraded.version).contains(&model::stored::OBSERVATION_PROTOCOL) {
             report_waiting_groups(&client, &before, context).await?;
         }
     }

@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::render::groups;
-use api::{Changed, GroupState, GroupStatus, MoveRequest, PromoteRequest};
+use api::{Changed, GroupState, GroupStatus, MoveRequest, PromoteRequest, RecloneRequest};
 use model::{GroupName, NodeName};
 use planner::request::Request;
 
@@ -64,6 +64,20 @@ pub(crate) enum Command {
         #[command(flatten)]
         options: WaitOptions,
     },
+    /// Replace the data of a PostgreSQL replica with a new clone of the primary
+    ///
+    /// Use this if the replica's data is damaged. The former data directory is kept under another name until you remove
+    /// it. The command does not wait for the clone; `steadfast group show` shows its progress.
+    Reclone {
+        /// Group name
+        #[arg(value_name = "GROUP")]
+        name: GroupName,
+        /// Node of the replica
+        #[arg(long, value_name = "NODE")]
+        on: NodeName,
+        #[command(flatten)]
+        format: Format,
+    },
     /// Bring a group online
     Online {
         /// Group name
@@ -98,6 +112,11 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
         Command::Promote { name, on, accept_data_loss, options } => {
             let request = PromoteRequest { on, accept_data_loss, dry_run: options.dry_run };
             promote_instance(&name, &request, options, context).await
+        }
+        Command::Reclone { name, on, format } => {
+            let changed = context.client()?.reclone_replica(&name, &RecloneRequest { on }).await?;
+            format.print_change(&changed, context.out)?;
+            Ok(Exit::Done)
         }
         Command::Online { name, options, .. } => set_desired_state(&name, true, options, context).await,
         Command::Offline { name, options, .. } => set_desired_state(&name, false, options, context).await,

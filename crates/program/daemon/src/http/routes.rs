@@ -27,6 +27,7 @@ mod peers;
 pub mod plan;
 pub mod preview;
 pub mod promotion;
+mod reclone;
 pub mod recovery;
 pub mod report;
 pub mod resources;
@@ -104,6 +105,7 @@ fn administration_routes() -> Router<ApiState> {
         .serve(endpoints::GROUP_OFFLINE, groups::offline)
         .serve(endpoints::GROUP_MOVE, groups::relocate)
         .serve(endpoints::PROMOTE_GROUP, promotion::promote)
+        .serve(endpoints::RECLONE_REPLICA, reclone::reclone_replica)
         .serve(endpoints::SET_GROUP_MAINTENANCE, groups::maintenance)
         .serve(endpoints::SET_CLUSTER_MAINTENANCE, groups::maintenance_of_all)
         .serve(endpoints::RESOURCE_ACTION, resources::act)

@@ -21,8 +21,9 @@ use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
 use model::desired::CheckSpec;
 use model::stored::{Actor, ClusterState, Command};
-use model::{NodeId, NodeName};
+use model::{GroupName, NodeId, NodeName};
 use node_data::clock;
+use resource_api::replication::{CLONE_REQUEST_SUBJECT, attribute_name};
 use resource_api::{Note, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -70,6 +71,14 @@ pub(crate) fn broadcast_note(running: &Arc<LocalResources>, note: &Note) {
     for other in node.other_nodes() {
         send_note(node, other.id, note.clone());
     }
+}
+
+/// Asks the instance of a group, which has its runtime name, to replace its data with a new clone.
+pub fn request_clone(running: &Arc<LocalResources>, group: &GroupName, node: &NodeName) {
+    let (node, name) = (node.to_string(), attribute_name(CLONE_REQUEST_SUBJECT, group));
+    let note = Note::Attribute { node, name, value: Some("yes".to_owned()), lasting: false, dampening: None };
+    running.monitors.apply_note(&note);
+    broadcast_note(running, &note);
 }
 
 /// Handles a note from an agent on another node.

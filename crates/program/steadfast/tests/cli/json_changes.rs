@@ -6,7 +6,7 @@ use crate::cli::steadfast::{command, command_for, run};
 use serde_json::{Value, json};
 
 /// Each command, and the request that it sends.
-const CHANGES: [(&str, &str); 24] = [
+const CHANGES: [(&str, &str); 25] = [
     ("attribute set a 1", "POST /v1/attributes"),
     ("attribute unset a", "POST /v1/attributes"),
     ("baseline signer add ann --public-key k", "POST /v1/baseline/signers"),
@@ -16,6 +16,7 @@ const CHANGES: [(&str, &str); 24] = [
     ("group offline web --no-wait", "POST /v1/groups/web/offline"),
     ("group online web --no-wait", "POST /v1/groups/web/online"),
     ("group promote web --on n1 --no-wait", "POST /v1/groups/web/promote"),
+    ("group reclone web --on n1", "POST /v1/groups/web/reclone"),
     ("maintenance on", "POST /v1/maintenance"),
     ("node confirm-down n2", "POST /v1/nodes/n2/confirm-down"),
     ("node drain n2 --no-wait", "POST /v1/nodes/n2/drain"),

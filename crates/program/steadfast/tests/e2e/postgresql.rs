@@ -3,6 +3,7 @@
 
 mod archive;
 mod bad_data;
+mod deadlines;
 mod failover;
 mod logical_slots;
 mod migration;
@@ -11,7 +12,9 @@ mod pgbackrest;
 mod rejoin;
 mod renames;
 mod restored_cluster;
+mod risks;
 mod rotation;
+mod serving;
 mod settings;
 mod shutdown;
 mod stalls;

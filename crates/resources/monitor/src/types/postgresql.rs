@@ -1,66 +1,88 @@
 //! `postgresql`: a database with one primary and streaming replicas, run with the distribution's own programs.
 //!
-//! The resource is online as soon as its *supervision loop* runs (`instance`), which may then wait for a primary, clone
-//! for hours or restart the server. The loop runs only while the daemon watches the resource, so a monitor that has
-//! lost its daemon changes nothing. Crate `replication` makes the decisions; these modules observe and act:
+//! The resource is online as soon as its *supervision loop* runs, which may then wait for a primary, clone for hours or
+//! restart the server. The loop runs only while the daemon watches the resource, so a monitor that has lost its daemon
+//! changes nothing. Crate `replica-supervision` makes the decisions, and `driver` executes them with these modules, which
+//! form no cycle:
 //!
-//! * `spec`, `host`, `preflight`: the parameters, and the installation on this node.
-//! * `data_dir`, `control_data`, `timelines`: the data directory. `linked_dirs`: its tablespaces and WAL directory.
-//! * `config`: the generated configuration files. `minimums`: settings that are too low. `tls`: encryption.
-//! * `server`, `children`, `connection`: the server's processes, and queries to it. `start_guard`: starts by others.
-//! * `standby`, `repair`, `promotion`, `primary`: the roles. Every server starts as a standby that acknowledges nothing.
-//! * `clone`: the first copy of the data. `source`: following a primary outside the cluster.
-//! * `recovering`, `replay`: a standby that accepts no connections, or that does not replay.
-//! * `roles`, `slots`: the objects in the database that replication needs. `logical_slots`: those of subscribers.
-//! * `checkpoints`: the checkpoints that the cluster requests. `switchover`: the delay of a move.
-//! * `flush_watch`: a hung disk, or deleted files.
-//! * `archive`, `archive_files`, `archive_check`: the WAL archive. `restore`: a restored backup.
-//! * `rollout`: changed settings, and rolling restarts.
+//! * `spec`, `user_config`, `host`, `preflight`: the parameters, and the installation on this node.
+//! * `data_dir`, `control_data`, `timelines`, `pid_file`, `files`: the data directory. `linked_dirs`: its tablespaces and
+//!   WAL directory. `start_guard`: starts by others.
+//! * `config`, `access`, `certificate`, `generated`: the generated files. `minimums`: settings that are too low.
+//! * `server`, `children`, `connection`: the server's processes, and queries to it. `start`, `shutdown`, `role_file`.
+//! * `standby`, `replay`, `promotion`, `primary`, `commits`: the roles. `source`: a primary outside the cluster.
+//! * `clone`, `repair`, `copy`, `remote`: copies of the primary's data. `restore`: a restored backup.
+//! * `flush_watch`, `probe`: the observations beside the loop, of the disk and of new connections.
+//! * `upkeep`: the periodic maintenance. It consists of `roles`, `slots`, `logical_slots`, `physical_slots`, `tls`,
+//!   `checkpoints`, `switchover`, `archive` with `archive_files` and `archive_check`, `rollout` and `risks`.
+//! * `attributes`: the announcements to the other instances. `names`, `attempt`: shared definitions.
 
+mod access;
 mod archive;
 mod archive_check;
 mod archive_files;
+mod attempt;
+mod attributes;
+mod certificate;
 mod checkpoints;
 mod children;
 mod clone;
+mod commits;
 mod config;
 mod connection;
 mod control_data;
+mod copy;
 mod data_dir;
+mod driver;
+mod files;
 mod flush_watch;
+mod generated;
 mod host;
-mod instance;
 mod linked_dirs;
 mod logical_slots;
 mod minimums;
+mod names;
+mod physical_slots;
+mod pid_file;
 mod preflight;
 mod primary;
+mod probe;
 mod promotion;
-mod recovering;
+mod remote;
 mod repair;
 mod replay;
 mod restore;
+mod risks;
+mod role_file;
 mod roles;
 mod rollout;
 mod server;
+mod shutdown;
 mod slots;
 mod source;
 mod spec;
 mod standby;
+mod start;
 mod start_guard;
 mod switchover;
 mod timelines;
 mod tls;
+mod upkeep;
+mod user_config;
 
 use super::params;
 use super::process::{Children, Program};
+use super::record_channel::RecordChannel;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use attempt::{Attempt, failed};
+use driver::{Driver, Watches};
 use host::Host;
-use instance::{RoleFile, Supervised};
 use model::catalogue::POSTGRESQL;
 use nonpoison::Mutex;
 use resource_api::replication::{Peer, ReplicationView};
-use resource_api::{CallVerdict, Failure, Instance, Outcome, ResourceId, Role, TypeDescription, Verb};
+use resource_api::{CallVerdict, Instance, Outcome, ResourceId, Role, TypeDescription, Verb};
+use role_file::RoleFile;
+use server::Server;
 use spec::Spec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,13 +97,6 @@ const BLOCKED_PROCESS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval at which a stalled primary looks for a successor.
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The result of a step. The error's text is a clause.
-type Attempt<T> = Result<T, Outcome>;
-
-fn failed(text: impl Into<String>) -> Outcome {
-    Outcome::failed(Failure::Generic, text)
-}
-
 /// The `postgresql` resource type.
 #[derive(Default)]
 pub(super) struct Postgresql {
@@ -93,18 +108,10 @@ pub(super) struct Postgresql {
 #[derive(Default)]
 struct Shared {
     /// Locked for each step of the loop and for each role change; `None` while the resource is offline.
-    instance: tokio::sync::Mutex<Option<Supervised>>,
+    instance: tokio::sync::Mutex<Option<Driver>>,
     /// The failure that the loop or a health check has found.
     failure: Mutex<Option<Outcome>>,
-    observations: Arc<Observations>,
-}
-
-/// The observations that are made outside the loop, and reported by it.
-#[derive(Default)]
-struct Observations {
-    flush: flush_watch::FlushWatch,
-    /// Why the server refused the connection of the last health check.
-    refusal: Mutex<Option<String>>,
+    watches: Arc<Watches>,
 }
 
 impl ResourceType for Postgresql {
@@ -159,7 +166,7 @@ impl Database {
                 let mut slot = self.shared.instance.lock().await;
                 let instance = self.supervised(&mut slot).await?;
                 match request.verb {
-                    Verb::Promote => instance.promote_server(request.deadline).await?,
+                    Verb::Promote => instance.promote_server().await?,
                     _ => instance.demote_server(request.deadline).await?,
                 }
             }
@@ -175,7 +182,7 @@ impl Database {
     }
 
     /// The instance in `slot`, with the current parameters. It is created on first use, also after a monitor restart.
-    async fn supervised<'s>(&self, slot: &'s mut Option<Supervised>) -> Attempt<&'s mut Supervised> {
+    async fn supervised<'s>(&self, slot: &'s mut Option<Driver>) -> Attempt<&'s mut Driver> {
         if self.role.read()?.is_none() {
             return Err(Outcome::not_running());
         }
@@ -183,10 +190,12 @@ impl Database {
             Some(instance) => instance,
             None => {
                 let host = Host::resolve(&self.spec, &self.context).await?;
-                slot.insert(Supervised::new(self, host))
+                let server = Server::new(self.spec.clone(), host, self.program.clone(), self.context.clone());
+                let channel = RecordChannel::new(&self.spec.id, &self.context);
+                slot.insert(Driver::new(server, channel, self.role.clone(), self.shared.watches.clone())?)
             }
         };
-        instance.spec = self.spec.clone();
+        instance.set_spec(&self.spec);
         Ok(instance)
     }
 
@@ -225,7 +234,7 @@ impl Database {
             let connecting = connection::Connection::open(&socket, &self.spec.user, false);
             if let Ok(result) = tokio::time::timeout(HEALTH_CHECK_TIMEOUT, connecting).await {
                 let refusal = result.err().filter(|error| !error.is_transient() && !error.is_overload());
-                *self.shared.observations.refusal.lock() = refusal.map(|error| {
+                *self.shared.watches.refusal.lock() = refusal.map(|error| {
                     format!("the cluster could not manage the server after a restart, because it refuses new connections: {error}")
                 });
                 return self.current_state();
@@ -244,8 +253,8 @@ impl Database {
         let has_failed = self.recorded_failure().is_some();
         if let Some(deadline) = deadline.filter(|_| !has_failed) {
             let host =
-                self.shared.instance.try_lock().ok().and_then(|slot| Some(slot.as_ref()?.host.clone()));
-            server::shut_down(&self.program, host.as_ref(), deadline).await;
+                self.shared.instance.try_lock().ok().and_then(|slot| Some(slot.as_ref()?.host().clone()));
+            shutdown::shut_down(&self.program, host.as_ref(), deadline).await;
         }
         // This also ends a clone, which holds the lock. The last step of the loop may start another process.
         drop(self.kill_server().await);
@@ -275,7 +284,7 @@ impl Database {
     /// Returns the failure once a primary cannot flush its WAL or has lost files, provided that a replica can take over.
     /// A replica fails if it has lost files, because it would go on confirming commits.
     async fn wait_for_disk_failure(&self) -> Outcome {
-        let flush = &self.shared.observations.flush;
+        let flush = &self.shared.watches.flush;
         let may_fail = |view: &ReplicationView| {
             let is_successor = |peer: &Peer| peer.is_up && view.record.in_sync.contains(&peer.id);
             match self.role.read() {
@@ -304,11 +313,13 @@ impl Database {
     /// Supervises the instance until it fails.
     async fn supervise_instance(&self) -> Outcome {
         // Nothing was observed while the daemon did not watch the resource.
-        self.shared.observations.flush.forget_evidence();
+        self.shared.watches.flush.forget_evidence();
+        self.shared.watches.probe.forget_results();
         let failure = tokio::select! {
             failure = self.run_loop() => failure,
             failure = self.wait_for_disk_failure() => failure,
-            never = self.shared.observations.flush.probe_disk() => match never {},
+            never = self.shared.watches.flush.probe_disk() => match never {},
+            never = self.shared.watches.probe.probe_databases() => match never {},
         };
         self.recorded_failure().insert(failure).clone()
     }

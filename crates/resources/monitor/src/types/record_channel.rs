@@ -54,6 +54,7 @@ impl RecordChannel {
                 delays_move,
                 source,
                 rejects_parameters,
+                report.cannot_serve,
                 report.replicas.len(),
                 report.problem.clone(),
             )

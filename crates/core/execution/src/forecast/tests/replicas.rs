@@ -38,6 +38,15 @@ impl Cluster {
 
     /// As [`Self::report`], with the other fields of each report from `rest`.
     fn report_with(&mut self, states: [Option<ReplicationState>; 3], rest: &ReplicationReport) {
+        self.report_each(states, |_| rest.clone());
+    }
+
+    /// As [`Self::report_with`], with other fields for each node.
+    fn report_each(
+        &mut self,
+        states: [Option<ReplicationState>; 3],
+        rest: impl Fn(u64) -> ReplicationReport,
+    ) {
         let (mut reports, mut availabilities) = (Reports::default(), BTreeMap::new());
         for ((number, state), view) in (1..).zip(states).zip(&mut self.view.nodes) {
             let node = NodeId(number);
@@ -56,7 +65,7 @@ impl Cluster {
                 primary: state == Primary,
                 promotion: Some(5),
                 resources: [("r".parse().unwrap(), online)].into(),
-                replication: Some(ReplicationReport { state, identity, is_verified: true, ..rest.clone() }),
+                replication: Some(ReplicationReport { state, identity, is_verified: true, ..rest(number) }),
                 ..InstanceReport::default()
             };
             let (incarnation, revision) = (Incarnation([1; 8]), Revision(1));
@@ -357,4 +366,25 @@ fn stop_waits_for_a_primary_that_refuses_its_demotion_and_its_follower_stays_off
     cluster.web().replication.demotion_obstacles.clear();
     let steps = planner::plan(&cluster.state.spec, &cluster.view).steps;
     assert!(steps.iter().any(|step| step.action == planner::Action::Demote), "{steps:?}");
+}
+
+#[test]
+fn replica_that_cannot_serve_is_no_successor_but_the_last_resort() {
+    let failing = |numbers: &'static [u64]| {
+        move |number| ReplicationReport { cannot_serve: numbers.contains(&number), ..Default::default() }
+    };
+    let (running, lost) =
+        ([Some(Primary), Some(Streaming), Some(Streaming)], [None, Some(Disconnected), Some(Disconnected)]);
+    let mut cluster = cluster_with(database(false, 1), &[1, 2]);
+    cluster.report_each(running, failing(&[2]));
+    cluster.expect(ProtectionState::Unprotected, "a database on n2 accepts no connections");
+    assert_eq!(cluster.web().replication.catching_up, [name("n3")]);
+    cluster.report_each(running, failing(&[1, 2]));
+    assert!(!cluster.web().replication.vetoes.contains_key(&name("n2")), "a move would do no harm");
+    cluster.report_each(lost, failing(&[2]));
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n2"));
+
+    let mut cluster = cluster_with(database(false, 1), &[1, 2, 3]);
+    cluster.report_each(lost, failing(&[2]));
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n3"));
 }

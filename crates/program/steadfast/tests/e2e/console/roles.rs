@@ -19,7 +19,7 @@ fn needed_role(method: &str, path: &str) -> usize {
         "GET" if has_any(&["config/diff", "config/versions/"]) => 2,
         "GET" => 0,
         _ if path == "/v1/console" => 0,
-        _ if path.ends_with("/promote") => 2,
+        _ if has_any(&["/promote", "/reclone"]) => 2,
         _ if has_any(&["cluster/stop", "cluster/start", "drills"]) => 1,
         _ if has_any(&["groups/", "resources/", "maintenance", "rollout", "drain", "pause", "resume"]) => 1,
         _ => 2,

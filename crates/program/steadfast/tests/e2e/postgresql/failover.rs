@@ -72,7 +72,7 @@ fn assert_diverged_primary_is_rewound(shop: &Shop) {
 }
 
 #[test]
-#[ignore = "cargo xtask test --full"]
+#[ignore = "cargo xtask test"]
 fn diverged_primary_is_rewound_and_a_crashed_server_restarts() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     assert_diverged_primary_is_rewound(&shop);
@@ -106,7 +106,7 @@ fn rewound_replica_rejoins_after_a_power_cut_during_its_first_start() {
 }
 
 #[test]
-#[ignore = "cargo xtask test --full"]
+#[ignore = "cargo xtask test"]
 fn stale_replica_waits_for_the_primary_or_for_consent() {
     let Some(shop) = Shop::start(test_name!(), 3, "") else { return };
     let (primary, _) = shop.wait_until_protected();

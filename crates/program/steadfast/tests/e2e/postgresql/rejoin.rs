@@ -198,6 +198,8 @@ fn adoption_reports_a_missing_tablespace_and_unlogged_tables_beforehand() {
         eventually("the tablespace", || n1.ok("explain db").contains("/var/lib/postgresql/space"));
         n1.sh("mv /var/lib/postgresql/unmounted /var/lib/postgresql/space");
         shop.wait_for_text("has rows in unlogged tables");
+        shop.wait_for_text("n2 is empty, and n1 has data");
+        assert!(!n1.ok("status").contains("--on n2 --accept-data-loss"));
         n1.sh(&format!("touch {DATA_DIR}/steadfast.discard-unlogged"));
         shop.create_table();
         assert!(!n1.ok("logs db").contains("pg_stat_tmp"));

@@ -20,7 +20,7 @@ fn start_times(shop: &Shop) -> [String; 2] {
 }
 
 #[test]
-#[ignore = "cargo xtask test --full"]
+#[ignore = "cargo xtask test"]
 fn settings_are_reloaded_or_rolled_out_replicas_first() {
     let Some(shop) = Shop::start(test_name!(), 2, "") else { return };
     let before = start_times(&shop);

@@ -3,9 +3,10 @@
 //! A restore finds the latest timeline by requesting one history file after the other, and ends without an error at the
 //! first that is missing. The archive therefore needs a file for every skipped timeline (see `timelines`).
 
+use super::archive_files;
+use super::attempt::{Attempt, failed};
 use super::host::{Host, run_tool};
 use super::timelines::{self, history_name};
-use super::{Attempt, archive_files, failed};
 use model::stored::Lineage;
 use std::fs;
 use std::time::Duration;

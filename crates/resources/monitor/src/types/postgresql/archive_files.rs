@@ -3,7 +3,8 @@
 //! The server archives the files that are marked `.ready`. A standby marks everything `.done`, so after a promotion it
 //! would omit what the former primary had not archived yet. [`Progress`] records from where on those marks are untrue.
 
-use super::timelines::{segment_name, segment_offset, sorted_file_names};
+use super::files::sorted_file_names;
+use super::timelines::{segment_name, segment_offset};
 use model::NodeId;
 use model::stored::{Lineage, LogPosition};
 use optional_fs::ignore_missing;

@@ -1,8 +1,9 @@
 //! The server's child processes, as `/proc` shows them. They can be observed while the server accepts no connections.
 
-use super::config::REPLICATION_ROLE;
+use super::names::REPLICATION_ROLE;
 use crate::types::process::Program;
 use process::{ProcessIdentity, ProcessStat};
+use replica_supervision::{Activity, Startup};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -54,20 +55,8 @@ impl Child {
     }
 }
 
-/// The activity of the startup process.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum StartupActivity {
-    #[default]
-    Working,
-    Sleeping,
-    /// It runs `restore_command`, which may deliver more WAL.
-    Restoring,
-    /// It runs a `restore_command` that has failed repeatedly. The server sleeps between two attempts only if they take
-    /// less than `wal_retrieve_retry_interval`.
-    Retrying,
-}
-
-/// The runs of `restore_command` since it was last given a new file.
+/// The runs of `restore_command` since it was last given a new file. The server sleeps between two failed runs only if
+/// they take less than `wal_retrieve_retry_interval`.
 #[derive(Debug, Default)]
 pub(super) struct StartupWatch(BTreeMap<Vec<u8>, BTreeSet<i32>>);
 
@@ -76,22 +65,27 @@ impl StartupWatch {
     const RETRY_RUNS_MIN: usize = 3;
     const COMMANDS_MAX: usize = 256;
 
-    pub(super) fn sample(&mut self, program: &Program) -> StartupActivity {
-        let Some(startup) = Child::Startup.find_all(program).pop() else { return StartupActivity::Working };
+    pub(super) fn sample(&mut self, program: &Program) -> Activity {
+        let Some(startup) = Child::Startup.find_all(program).pop() else { return Activity::Working };
         let is_child = |pid: &i32| ProcessStat::read(*pid).is_some_and(|stat| stat.parent == startup.pid);
         match program.members().into_iter().find(is_child) {
             Some(pid) => self.record_run(pid, fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default()),
             None if ProcessStat::read(startup.pid).is_some_and(|stat| stat.state == 'S') => {
-                StartupActivity::Sleeping
+                Activity::Sleeping
             }
-            None => StartupActivity::Working,
+            None => Activity::Working,
         }
     }
 
-    fn record_run(&mut self, pid: i32, command: Vec<u8>) -> StartupActivity {
+    pub(super) fn observe_startup(&mut self, program: &Program) -> Startup {
+        let has_receiver = !Child::WalReceiver.find_all(program).is_empty();
+        Startup { activity: self.sample(program), work: measure_recovery(program), has_receiver }
+    }
+
+    fn record_run(&mut self, pid: i32, command: Vec<u8>) -> Activity {
         // The process has not executed the command yet, or has exited.
         if command.is_empty() || command.starts_with(b"postgres: ") {
-            return StartupActivity::Restoring;
+            return Activity::Restoring;
         }
         if !self.0.contains_key(&command) {
             // A round of attempts consists of several commands, so the earlier ones stay known.
@@ -104,8 +98,29 @@ impl StartupWatch {
         if runs.len() < Self::RETRY_RUNS_MIN {
             runs.insert(pid);
         }
-        if runs.len() < Self::RETRY_RUNS_MIN { StartupActivity::Restoring } else { StartupActivity::Retrying }
+        if runs.len() < Self::RETRY_RUNS_MIN { Activity::Restoring } else { Activity::Retrying }
     }
+}
+
+/// A counter of the work of these processes: the MiB that they have read and written, and their seconds of CPU time.
+/// `None` if there are none, if the kernel does not tell, or if one waits for a disk, as during a long sync.
+pub(super) fn measure_work(pids: &[i32]) -> Option<u64> {
+    let measure = |pid: &i32| {
+        ProcessStat::read(*pid).filter(|stat| stat.state != 'D')?;
+        let read = |name| fs::read_to_string(format!("/proc/{pid}/{name}")).ok();
+        let (io, times) = (read("io")?, read("schedstat")?);
+        let counts =
+            io.lines().filter_map(|line| line.strip_prefix("rchar: ").or(line.strip_prefix("wchar: ")));
+        let bytes = counts.filter_map(|count| count.parse().ok()).fold(0, u64::wrapping_add);
+        let nanos: u64 = times.split(' ').next()?.parse().ok()?;
+        Some((bytes >> 20) + nanos / 1_000_000_000)
+    };
+    pids.iter().map(measure).sum::<Option<u64>>().filter(|_| !pids.is_empty())
+}
+
+/// The work of the startup process.
+pub(super) fn measure_recovery(program: &Program) -> Option<u64> {
+    measure_work(&Vec::from_iter(Child::Startup.find_all(program).iter().map(|startup| startup.pid)))
 }
 
 /// Whether the server has processes, but none that can execute another instruction. A killed process remains for as long
@@ -165,9 +180,8 @@ mod tests {
             (8, "c"),
             (9, "b"),
         ];
-        let is_retrying = |(pid, file): &(i32, &str)| {
-            watch.record_run(*pid, file.as_bytes().into()) == StartupActivity::Retrying
-        };
+        let is_retrying =
+            |(pid, file): &(i32, &str)| watch.record_run(*pid, file.as_bytes().into()) == Activity::Retrying;
         assert_eq!(runs.into_iter().filter(is_retrying).collect::<Vec<_>>(), [(7, "b")]);
     }
 

@@ -56,6 +56,11 @@ impl QueryError {
         }
     }
 
+    /// Whether the server works, but does not admit this role: its authentication, privileges or a login trigger fail.
+    pub(super) fn is_denial(&self) -> bool {
+        matches!(self, Self::Server { code, .. } if ["28", "42", "P0"].iter().any(|class| code.starts_with(class)))
+    }
+
     /// Whether the server lacks a resource, such as a free connection.
     pub(super) fn is_overload(&self) -> bool {
         matches!(self, Self::Server { code, .. } if code.starts_with("53"))
@@ -93,15 +98,21 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects to the database `postgres`, or for replication commands.
     pub(super) async fn open(socket: &Path, user: &str, is_replication: bool) -> Result<Self, QueryError> {
-        let socket = UnixStream::connect(socket).await?;
-        let mut connection = Self { socket, buffer: BytesMut::new(), major: 0, prepared: BTreeMap::new() };
         let mode = if is_replication { ("replication", "true") } else { ("database", "postgres") };
-        let mut request = BytesMut::new();
-        frontend::startup_message([("user", user), mode].into_iter().chain(SESSION_SETTINGS), &mut request)?;
-        connection.exchange_messages(&request).await?;
+        let parameters = [&[("user", user), mode][..], &SESSION_SETTINGS].concat();
+        let mut connection = Self::log_in(UnixStream::connect(socket).await?, &parameters).await?;
         if !is_replication && connection.major >= TRANSACTION_TIMEOUT_VERSION_MIN {
             connection.run_query("SET transaction_timeout = 0").await?;
         }
+        Ok(connection)
+    }
+
+    /// Begins a session with these startup parameters.
+    pub(super) async fn log_in(socket: UnixStream, parameters: &[(&str, &str)]) -> Result<Self, QueryError> {
+        let mut connection = Self { socket, buffer: BytesMut::new(), major: 0, prepared: BTreeMap::new() };
+        let mut request = BytesMut::new();
+        frontend::startup_message(parameters.iter().copied(), &mut request)?;
+        connection.exchange_messages(&request).await?;
         Ok(connection)
     }
 
@@ -152,6 +163,12 @@ impl Connection {
                 Message::ParameterStatus(body) if body.name()? == "server_version" => {
                     let major = body.value()?.split(|c: char| !c.is_ascii_digit()).next();
                     self.major = major.and_then(|digits| digits.parse().ok()).unwrap_or(0);
+                }
+                Message::AuthenticationCleartextPassword
+                | Message::AuthenticationMd5Password(_)
+                | Message::AuthenticationSasl(_) => {
+                    let message = "the server asks for a password".to_owned();
+                    return Err(QueryError::Server { code: "28000".to_owned(), message });
                 }
                 Message::ReadyForQuery(_) => return Ok(rows),
                 _ => {}

@@ -1,8 +1,10 @@
 //! The control file of a data directory, as `pg_controldata` prints it.
 
+use super::attempt::{Attempt, failed};
 use super::host::{Host, TOOL_TIMEOUT, run_tool};
-use super::{Attempt, failed};
+use super::timelines::parse_lsn;
 use model::stored::{DataIdentity, LogPosition};
+use replica_supervision::Control;
 
 /// The settings that a standby needs at least as high as its primary, with their labels in the output.
 pub(super) const STANDBY_LIMITS: [(&str, &str); 5] = [
@@ -30,12 +32,6 @@ pub(super) struct ControlData {
     pub(super) limits: Vec<(&'static str, u64)>,
 }
 
-/// Parses an LSN such as `0/1500718`.
-pub(super) fn parse_lsn(text: &str) -> Option<u64> {
-    let (high, low) = text.split_once('/')?;
-    Some(u64::from(u32::from_str_radix(high, 16).ok()?) << 32 | u64::from(u32::from_str_radix(low, 16).ok()?))
-}
-
 impl ControlData {
     pub(super) async fn read(host: &Host) -> Attempt<Self> {
         let output =
@@ -46,6 +42,11 @@ impl ControlData {
                 "the control file in {dir} is damaged; move the directory away to clone the primary"
             ))
         })
+    }
+
+    pub(super) fn to_control(&self) -> Control {
+        let Self { reached, is_backup, is_standby_shut_down, .. } = *self;
+        Control { identity: self.identity.clone(), reached, is_backup, is_standby_shut_down }
     }
 
     fn parse(output: &str, major: u32) -> Option<Self> {

@@ -3,9 +3,11 @@
 //! Data is never deleted. New data is prepared in the sibling `NAME.incomplete` and then renamed, so the data directory
 //! is always empty or whole. The exception is a rewind, during which the sibling `NAME.rewinding` exists.
 
-use super::preflight::find_postmaster;
+use super::files::{setting_name, sorted_file_names, sync_parent, unused_sibling};
+use super::pid_file::find_postmaster;
 use super::{start_guard, timelines};
 use optional_fs::ignore_missing;
+use replica_supervision::Contents;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -65,18 +67,6 @@ impl Marker {
     }
 }
 
-/// The contents of a data directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Contents {
-    /// The directory is empty or missing.
-    Empty,
-    Database,
-    /// A rewind was interrupted, so the data is inconsistent.
-    HalfRewound,
-    /// Files that are not a database.
-    Other,
-}
-
 pub(super) fn inspect_contents(dir: &Path) -> io::Result<Contents> {
     let is_empty = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
@@ -96,11 +86,6 @@ pub(super) fn staging_dir(dir: &Path) -> PathBuf {
 
 fn rewind_marker(dir: &Path) -> PathBuf {
     dir.with_added_extension("rewinding")
-}
-
-/// Makes the entry of `path` in its parent directory durable.
-pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 /// Removes what an interrupted clone or initialization has left.
@@ -130,12 +115,6 @@ pub(super) fn finish_rewind(dir: &Path) -> io::Result<()> {
     mark_rewinding(dir, false)
 }
 
-/// An unused sibling such as `NAME.replaced-2`.
-pub(super) fn unused_sibling(dir: &Path, label: &str) -> PathBuf {
-    let mut candidates = (1u32..).map(|number| dir.with_added_extension(format!("{label}-{number}")));
-    candidates.find(|path| path.symlink_metadata().is_err()).unwrap_or_default()
-}
-
 /// The siblings that hold replaced data, which an administrator may remove.
 pub(super) fn kept_siblings(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let (parent, own) = (dir.parent().unwrap_or(dir), dir.file_name().unwrap_or_default().to_string_lossy());
@@ -143,11 +122,7 @@ pub(super) fn kept_siblings(dir: &Path) -> io::Result<Vec<PathBuf>> {
         name.strip_prefix(&*own)
             .is_some_and(|rest| rest.starts_with(".replaced-") || rest.starts_with(".diverged-wal-"))
     };
-    Ok(timelines::sorted_file_names(parent)?
-        .into_iter()
-        .filter(is_kept)
-        .map(|name| parent.join(name))
-        .collect())
+    Ok(sorted_file_names(parent)?.into_iter().filter(is_kept).map(|name| parent.join(name)).collect())
 }
 
 /// Renames the data directory, and returns its new path.
@@ -182,11 +157,6 @@ pub(super) fn prepare_start(dir: &Path) -> io::Result<()> {
     timelines::remove_trailing_placeholders(&dir.join("pg_wal"))
 }
 
-/// The name that a line of a configuration file sets, in lower case.
-pub(super) fn setting_name(line: &str) -> String {
-    line.trim_start().split([' ', '=', '\t']).next().unwrap_or_default().to_ascii_lowercase()
-}
-
 /// Removes the `ALTER SYSTEM` settings that would override replication or end a standby's recovery.
 pub(super) fn remove_replication_overrides(dir: &Path) -> io::Result<()> {
     remove_overrides(dir, |name| PROTECTED_SETTINGS.contains(&name) || name.starts_with("recovery_target"))
@@ -207,13 +177,9 @@ pub(super) fn edit_overrides(dir: &Path, edit: impl Fn(&str) -> Option<String>) 
     if after == before { Ok(()) } else { file_store::write_atomic(&path, &after) }
 }
 
-/// The text of a configuration file in any encoding; empty if it is missing.
-pub(super) fn read_config_file(path: &Path) -> io::Result<String> {
-    Ok(optional_fs::read_text(path)?.unwrap_or_default())
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::files::read_config_file;
     use super::*;
 
     #[test]

@@ -1,7 +1,8 @@
 //! The PostgreSQL installation on this node: its user, programs and directories.
 
+use super::attempt::{Attempt, failed};
+use super::files::read_config_file;
 use super::spec::Spec;
-use super::{Attempt, failed};
 use crate::kind::MonitorContext;
 use crate::types::process::{Account, lookup_account};
 use model::desired::postgresql_bin_dirs;
@@ -34,6 +35,8 @@ pub(super) struct Host {
     pub(super) files_dir: PathBuf,
     /// The directory of the administrator's configuration files in Debian's layout.
     pub(super) debian_dir: Option<PathBuf>,
+    /// The administrator's `pg_hba.conf` and `pg_ident.conf`; `None` until they have been located.
+    pub(super) access_files: Option<[PathBuf; 2]>,
 }
 
 pub(super) fn files_dir(id: &ResourceId, context: &MonitorContext) -> PathBuf {
@@ -63,7 +66,16 @@ impl Host {
         };
         let (groups, files_dir) = (supplementary_groups(&account.name), files_dir(&spec.id, context));
         let (bin_dir, data_dir) = (PathBuf::new(), spec.data_dir.clone());
-        let mut host = Self { account, groups, bin_dir, major: 0, data_dir, files_dir, debian_dir: None };
+        let mut host = Self {
+            account,
+            groups,
+            bin_dir,
+            major: 0,
+            data_dir,
+            files_dir,
+            debian_dir: None,
+            access_files: None,
+        };
         let (local, data_dir, debian_dir) = host.with_data_dir(|dir| Ok(inspect_layout(dir))).await?;
         (host.data_dir, host.debian_dir) = (data_dir, debian_dir);
         if let Some((local, recorded)) = local.zip(recorded).filter(|(local, recorded)| local != recorded)
@@ -140,7 +152,7 @@ impl Host {
         }
     }
 
-    /// The directory of `postgresql.conf`, `pg_hba.conf` and `pg_ident.conf`.
+    /// The directory of `postgresql.conf`, and by default of `pg_hba.conf` and `pg_ident.conf`.
     pub(super) fn config_dir(&self) -> &Path {
         self.debian_dir.as_deref().unwrap_or(&self.data_dir)
     }
@@ -234,7 +246,7 @@ fn inspect_layout(dir: &Path) -> (Option<u32>, PathBuf, Option<PathBuf>) {
     let children =
         |parent: PathBuf| fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.path());
     let is_cluster_of_dir = |cluster: &PathBuf| {
-        let config = super::data_dir::read_config_file(&cluster.join("postgresql.conf")).unwrap_or_default();
+        let config = read_config_file(&cluster.join("postgresql.conf")).unwrap_or_default();
         let mut values =
             config.lines().filter_map(|line| line.trim().strip_prefix("data_directory")?.split('\'').nth(1));
         values.next_back().is_some_and(|value| Path::new(value) == dir || Path::new(value) == resolved)

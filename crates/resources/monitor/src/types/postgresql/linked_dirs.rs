@@ -4,9 +4,10 @@
 //! A tablespace's directory may be a mount point, so its files are staged and kept in subdirectories. The WAL directory
 //! has siblings for that, like the data directory. Two data directories never link to the same files.
 
-use super::data_dir::{self, Contents, sync_parent, unused_sibling};
-use super::timelines::sorted_file_names;
+use super::data_dir;
+use super::files::{sorted_file_names, sync_parent, unused_sibling};
 use optional_fs::{canonical_path, ignore_missing, is_present, link_target, list_dir};
+use replica_supervision::Contents;
 use rustix::fs::{CWD, RenameFlags};
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 //!
 //! With `max_wal_senders = 0`, a server ignores `synchronous_standby_names`, and acknowledges commits that no replica has.
 
-use super::instance::Supervised;
+use super::server::Server;
 
 /// A setting for the server's command line, which replaces a value that is too low.
 pub(super) type Minimum = (&'static str, String);
@@ -23,20 +23,18 @@ pub(super) fn is_met(minimum: &Minimum, value: Option<u64>) -> bool {
     value >= minimum.1.parse().ok()
 }
 
-impl Supervised {
-    /// The minimums that the generated configuration and `ALTER SYSTEM` do not meet.
-    pub(super) async fn find_unmet_minimums(&self, peers: usize) -> Vec<Minimum> {
-        let file = self.host.files_dir.join("postgresql.conf");
-        let read = |name| self.read_setting(&file, name);
-        let (senders, slots, level) =
-            tokio::join!(read("max_wal_senders"), read("max_replication_slots"), read("wal_level"));
-        let values = [&senders, &slots, &level].map(|value| value.as_deref().unwrap_or_default());
-        let unmet = find_unmet(values, peers as u64);
-        for (name, value) in &unmet {
-            tracing::warn!(id = %self.spec.id, name, value, "raising a setting that is too low for replication");
-        }
-        unmet
+/// The minimums that the generated configuration and `ALTER SYSTEM` do not meet.
+pub(super) async fn find_unmet_minimums(server: &Server, peers: usize) -> Vec<Minimum> {
+    let file = server.host.files_dir.join("postgresql.conf");
+    let read = |name| server.read_setting(&file, name);
+    let (senders, slots, level) =
+        tokio::join!(read("max_wal_senders"), read("max_replication_slots"), read("wal_level"));
+    let values = [&senders, &slots, &level].map(|value| value.as_deref().unwrap_or_default());
+    let unmet = find_unmet(values, peers as u64);
+    for (name, value) in &unmet {
+        tracing::warn!(id = %server.spec.id, name, value, "raising a setting that is too low for replication");
     }
+    unmet
 }
 
 #[cfg(test)]

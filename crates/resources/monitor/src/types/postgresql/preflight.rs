@@ -1,9 +1,12 @@
 //! Checks that this node can run the server. A failure is an obstacle, which the daemon checks again by itself.
 
+use super::attempt::{Attempt, failed};
 use super::data_dir::{self, Marker};
+use super::files::read_config_file;
 use super::host::Host;
+use super::pid_file::find_postmaster;
 use super::spec::Spec;
-use super::{Attempt, config, failed, linked_dirs};
+use super::{access, linked_dirs};
 use crate::types::port;
 use crate::types::process::Program;
 use std::collections::BTreeMap;
@@ -24,7 +27,7 @@ pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> A
     if program.check_running().is_success() {
         return Ok(());
     }
-    config::read_access_files(host).await?;
+    access::read_access_files(host).await?;
     if let Some(pid) = host.with_data_dir(find_postmaster).await? {
         let dir = host.data_dir.display();
         return Err(failed(format!(
@@ -58,7 +61,7 @@ async fn check_debian_cluster(host: &Host) -> Attempt<()> {
     let Some(dir) = host.debian_dir.clone() else { return Ok(()) };
     let file = dir.join("start.conf");
     let path = file.clone();
-    let text = host.with_data_dir(move |_| data_dir::read_config_file(&path)).await?;
+    let text = host.with_data_dir(move |_| read_config_file(&path)).await?;
     let mode =
         text.lines().filter_map(|line| line.split('#').next()).map(str::trim).find(|word| !word.is_empty());
     if matches!(mode, Some("manual" | "disabled")) {
@@ -196,23 +199,6 @@ fn list_children(dirs: &[PathBuf], is_selected: fn(&str) -> bool) -> io::Result<
     let mut children = dirs.iter().map(optional_fs::list_dir).collect::<io::Result<Vec<_>>>()?.concat();
     children.retain(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(is_selected));
     Ok(children)
-}
-
-/// Whether `postmaster.pid` shows that the server shuts down.
-pub(super) fn is_stopping(dir: &Path) -> bool {
-    fs::read_to_string(dir.join("postmaster.pid")).is_ok_and(|text| text.lines().nth(7) == Some("stopping"))
-}
-
-/// The process that `postmaster.pid` names, if it is running with this data directory as its working directory.
-pub(super) fn find_postmaster(dir: &Path) -> io::Result<Option<u32>> {
-    let text = optional_fs::read_text(dir.join("postmaster.pid"))?.unwrap_or_default();
-    let Some(pid) = text.lines().next().and_then(|line| line.trim().parse::<u32>().ok()) else {
-        return Ok(None);
-    };
-    let own = fs::metadata(dir)?;
-    // The data directory is accessible, so a working directory that is not must be another one.
-    let theirs = fs::metadata(format!("/proc/{pid}/cwd"));
-    Ok(theirs.is_ok_and(|theirs| (own.dev(), own.ino()) == (theirs.dev(), theirs.ino())).then_some(pid))
 }
 
 #[cfg(test)]

@@ -3,13 +3,10 @@
 //! The server does that as it would without the cluster, except that it accepts no TCP connections and archives nothing.
 //! It ends on a timeline of its own, and is then restarted as a standby, which only an administrator's consent promotes.
 
-use super::data_dir::{self, Marker, setting_name};
-use super::instance::Supervised;
-use super::server::StartOptions;
-use super::{Attempt, failed};
-use model::stored::{ReplicationReport, ReplicationState};
-use resource_api::Role;
-use resource_api::replication::ReplicationView;
+use super::archive_files::Progress;
+use super::data_dir::{self, Marker};
+use super::files::{read_config_file, setting_name};
+use replica_supervision::Restore;
 use std::io;
 use std::path::Path;
 
@@ -36,22 +33,14 @@ fn sets_target(text: &str) -> bool {
     })
 }
 
-/// The recovery that the files in a data directory request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Recovery {
-    /// Up to the end of the archive.
-    Complete,
-    ToTarget,
-}
-
 /// A target in `postgresql.conf` counts only with `recovery.signal`, because it stays there after the recovery.
-fn find_request(dir: &Path, config_dir: &Path) -> io::Result<Option<Recovery>> {
-    let has_target = |path: &Path| data_dir::read_config_file(path).map(|text| sets_target(&text));
+pub(super) fn find_request(dir: &Path, config_dir: &Path) -> io::Result<Option<Restore>> {
+    let has_target = |path: &Path| read_config_file(path).map(|text| sets_target(&text));
     let is_signalled = Marker::RecoverySignal.exists(dir)?;
     let is_targeted = (is_signalled && has_target(&config_dir.join("postgresql.conf"))?)
         || ((is_signalled || optional_fs::is_present(dir.join("backup_label"))?)
             && has_target(&dir.join("postgresql.auto.conf"))?);
-    Ok(if is_targeted { Some(Recovery::ToTarget) } else { is_signalled.then_some(Recovery::Complete) })
+    Ok(if is_targeted { Some(Restore::ToTarget) } else { is_signalled.then_some(Restore::Complete) })
 }
 
 /// Prepares the data directory for the recovery. No server may be running.
@@ -59,53 +48,8 @@ pub(super) fn prepare_recovery(dir: &Path) -> io::Result<()> {
     Marker::Restored.set(dir, true)?;
     Marker::RecoverySignal.set(dir, true)?;
     Marker::StandbySignal.set(dir, false)?;
-    super::archive_files::Progress::remove(dir)?;
+    Progress::remove(dir)?;
     data_dir::remove_overrides(dir, |name| data_dir::PROTECTED_SETTINGS.contains(&name))
-}
-
-impl Supervised {
-    /// Starts the recovery of a restored backup. Returns `None` if the data directory holds none.
-    pub(super) async fn start_restore(
-        &mut self,
-        view: &ReplicationView,
-    ) -> Attempt<Option<ReplicationReport>> {
-        let config_dir = self.host.config_dir().to_owned();
-        match (self.host.with_data_dir(move |dir| find_request(dir, &config_dir)).await?, view.source()) {
-            (None, _) => Ok(None),
-            (Some(Recovery::ToTarget), Some(primary)) => Err(failed(format!(
-                "{} holds a backup with a recovery target, but {} is the primary; to restore it, run `steadfast group \
-                 offline {}` and move the data away on the other nodes, or else remove the target",
-                self.spec.data_dir.display(),
-                primary.name,
-                self.context.configured_group(&self.spec.id.group)
-            ))),
-            // The backup becomes a replica.
-            (Some(Recovery::Complete), Some(_)) => {
-                let as_standby = |dir: &Path| {
-                    data_dir::mark_standby(dir).and_then(|()| Marker::RecoverySignal.set(dir, false))
-                };
-                self.host.with_data_dir(as_standby).await.map(|()| None)
-            }
-            (Some(_), None) => {
-                let options = StartOptions { is_restore: true, ..StartOptions::default() };
-                self.start_server(view, Role::Replica, &options).await?;
-                Ok(Some(self.create_report(ReplicationState::Recovering)))
-            }
-        }
-    }
-
-    /// Changes the report of a recovered backup, so that the leader does not promote it by itself.
-    pub(super) async fn hold_restored_data(
-        &mut self,
-        report: ReplicationReport,
-    ) -> Attempt<ReplicationReport> {
-        if report.state != ReplicationState::Disconnected || !self.has_marker(Marker::Restored).await? {
-            return Ok(report);
-        }
-        let problem =
-            "a restored backup has been recovered, and can be inspected with psql before its promotion";
-        Ok(ReplicationReport { state: ReplicationState::Idle, problem: Some(problem.to_owned()), ..report })
-    }
 }
 
 #[cfg(test)]
@@ -131,12 +75,12 @@ mod tests {
         };
         assert_eq!(request_after("postgresql.conf", "recovery_target_name = 'x'"), None);
         assert_eq!(request_after("backup_label", ""), None, "a clone has this file too");
-        assert_eq!(request_after("recovery.signal", ""), Some(Recovery::ToTarget));
-        assert_eq!(request_after("postgresql.conf", ""), Some(Recovery::Complete));
+        assert_eq!(request_after("recovery.signal", ""), Some(Restore::ToTarget));
+        assert_eq!(request_after("postgresql.conf", ""), Some(Restore::Complete));
         fs::remove_file(dir.join("recovery.signal")).unwrap();
         assert_eq!(
             request_after("postgresql.auto.conf", "recovery_target_xid = '7'"),
-            Some(Recovery::ToTarget)
+            Some(Restore::ToTarget)
         );
     }
 

@@ -3,15 +3,14 @@
 //! Each instance clones that primary and streams from it. A promotion loses nothing only if the primary has shut down
 //! cleanly and has not been started again. An instance that has merely lost its connection can tell neither.
 
-use super::config::{self, CONNECTION_TIMEOUTS, quote_option};
+use super::attempt::{Attempt, failed};
+use super::config::CONNECTION_TIMEOUTS;
+use super::generated::{quote_option, update_file};
 use super::host::{Host, TOOL_TIMEOUT, run_tool};
-use super::instance::Supervised;
+use super::server::Server;
 use super::spec::Source;
-use super::{Attempt, failed};
 use crate::types::connect::connect_to_host;
 use model::desired::PostgresqlServer;
-use model::stored::{ReplicationReport, ReplicationState, SourceState};
-use resource_api::replication::ReplicationView;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -36,7 +35,7 @@ impl Source {
 
     pub(super) fn write_password(&self, host: &Host) -> Attempt<()> {
         let password = self.password.expose_secret().replace('\\', "\\\\").replace(':', "\\:");
-        config::update_file(host, PASSWORD_FILE, &format!("*:*:*:*:{password}\n")).map(drop)
+        update_file(host, PASSWORD_FILE, &format!("*:*:*:*:{password}\n")).map(drop)
     }
 }
 
@@ -71,64 +70,37 @@ fn is_shutdown_only(output: &str) -> bool {
     matches!(records[..], [only] if only.contains("desc: CHECKPOINT_SHUTDOWN"))
 }
 
-impl Supervised {
-    /// The outside primary, as long as the group has had no primary of its own.
-    pub(super) fn outside_source(&self, view: &ReplicationView) -> Option<&Source> {
-        self.spec.source.as_ref().filter(|_| view.record.identity.is_none())
+/// Finds out why a standby does not stream. Fails unless the primary is stopped.
+/// `was_stopped` if that was the previous result, and nothing has been replayed since.
+pub(super) async fn examine_source(server: &mut Server, source: &Source, was_stopped: bool) -> Attempt<()> {
+    let last_error = find_receiver_error(&server.program.log_tail());
+    for outside in &source.servers {
+        check_stopped(outside, &last_error).await?;
     }
-
-    pub(super) fn source_state(
-        &self,
-        view: &ReplicationView,
-        report: &ReplicationReport,
-    ) -> Option<SourceState> {
-        self.outside_source(view)?;
-        Some(match report.state {
-            ReplicationState::Streaming => SourceState::Running,
-            ReplicationState::Disconnected if self.standby.source_stopped_at.is_some() => {
-                SourceState::Stopped
-            }
-            _ => SourceState::Unknown,
-        })
-    }
-
-    /// Finds out why a standby that has replayed up to `replayed` does not stream. Fails unless the primary is stopped.
-    pub(super) async fn examine_source(&mut self, source: &Source, replayed: u64) -> Attempt<()> {
-        source.write_password(&self.host)?;
-        let was_stopped = self.standby.source_stopped_at.take() == Some(replayed);
-        if self.standby.is_streaming() {
-            return Ok(());
-        }
-        let last_error = find_receiver_error(&self.program.log_tail());
-        for server in &source.servers {
-            check_stopped(server, &last_error).await?;
-        }
-        if !was_stopped && !self.ends_with_shutdown().await? {
-            return Err(failed(
-                "the outside primary is not running, but its shutdown checkpoint has not arrived; start it, and shut it \
+    if !was_stopped && !ends_with_shutdown(server).await? {
+        return Err(failed(
+            "the outside primary is not running, but its shutdown checkpoint has not arrived; start it, and shut it \
                  down cleanly once this instance streams",
-            ));
-        }
-        self.standby.source_stopped_at = Some(replayed);
-        Ok(())
+        ));
     }
 
-    /// Whether the last record that the standby has received is a shutdown checkpoint, and has been replayed.
-    async fn ends_with_shutdown(&mut self) -> Attempt<bool> {
-        // The restartpoint makes the control file name the last checkpoint that was replayed.
-        let sql = "CHECKPOINT; SELECT timeline_id, checkpoint_lsn, pg_last_wal_replay_lsn(), \
+    Ok(())
+}
+
+/// Whether the last record that the standby has received is a shutdown checkpoint, and has been replayed.
+async fn ends_with_shutdown(server: &mut Server) -> Attempt<bool> {
+    // The restartpoint makes the control file name the last checkpoint that was replayed.
+    let sql = "CHECKPOINT; SELECT timeline_id, checkpoint_lsn, pg_last_wal_replay_lsn(), \
                    pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn() FROM pg_control_checkpoint()";
-        let end = self.query_row(sql).await?;
-        let job = self
-            .host
-            .tool_job("pg_waldump")
-            .arg("-p")
-            .arg(self.host.data_dir.join("pg_wal"))
-            .arg("--limit=2");
-        let job =
-            job.arg("-t").arg(end.text_at(0)).arg("-s").arg(end.text_at(1)).arg("-e").arg(end.text_at(2));
-        Ok(!end.is_true(3) && is_shutdown_only(&run_tool(&job, TOOL_TIMEOUT).await?))
-    }
+    let end = server.query_row(sql).await?;
+    let job = server
+        .host
+        .tool_job("pg_waldump")
+        .arg("-p")
+        .arg(server.host.data_dir.join("pg_wal"))
+        .arg("--limit=2");
+    let job = job.arg("-t").arg(end.text_at(0)).arg("-s").arg(end.text_at(1)).arg("-e").arg(end.text_at(2));
+    Ok(!end.is_true(3) && is_shutdown_only(&run_tool(&job, TOOL_TIMEOUT).await?))
 }
 
 #[cfg(test)]

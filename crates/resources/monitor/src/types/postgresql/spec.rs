@@ -1,7 +1,7 @@
 //! The parameters of a `postgresql` resource.
 
-use super::Attempt;
-use super::config::UserConfig;
+use super::attempt::Attempt;
+use super::user_config::UserConfig;
 use crate::types::params;
 use model::Secret;
 use model::desired::{PostgresqlServer, PostgresqlSetting};
@@ -20,6 +20,7 @@ pub(super) struct Spec {
     pub(super) synchronous_replicas: usize,
     pub(super) is_strict: bool,
     pub(super) flush_timeout: Duration,
+    pub(super) service_timeout: Duration,
     pub(super) config: UserConfig,
     pub(super) wal_dir: Option<PathBuf>,
     pub(super) clone_command: Option<String>,
@@ -89,6 +90,7 @@ impl Spec {
             synchronous_replicas: params::number(instance, "synchronous_replicas")? as usize,
             is_strict: params::flag(instance, "synchronous_strict") == Ok(true),
             flush_timeout: params::duration(instance, "flush_timeout")?,
+            service_timeout: params::duration(instance, "service_timeout")?,
             config: UserConfig::new(&settings, hba),
             wal_dir: params::optional_string(instance, "wal_directory")?
                 .map(|text| absolute("wal_directory", text))

@@ -4,7 +4,7 @@
 //! `standby.signal`, that file affects neither a running server that restarts its processes after a crash, nor backups.
 //! These functions block, so call them through `Host::with_data_dir`.
 
-use super::data_dir::sync_parent;
+use super::files::sync_parent;
 use optional_fs::ignore_missing;
 use std::fs::{self, File};
 use std::io::{self, Write as _};

@@ -1,6 +1,8 @@
 //! The delay of a move, for a checkpoint or for the copies of logical slots.
 
-use super::instance::Supervised;
+use super::checkpoints::Checkpoints;
+use super::logical_slots::LogicalSlots;
+use super::server::Server;
 use model::NodeId;
 use resource_api::replication::{Peer, ReplicationView};
 use std::time::Duration;
@@ -9,31 +11,32 @@ use tokio::time::Instant;
 /// The longest time for which a primary delays a move.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A move whose target is ready for the promotion.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct PendingMove {
-    target: NodeId,
-    since: Instant,
-}
+/// The target of a move, and since when it has been ready for the promotion.
+#[derive(Debug, Default)]
+pub(super) struct Switchover(Option<(NodeId, Instant)>);
 
-impl Supervised {
+impl Switchover {
     /// Makes a checkpoint for a move while clients still write. Returns whether a move must wait for that or for the
     /// copies of logical slots, now or if it began.
-    pub(super) fn prepare_switchover(&mut self, view: &ReplicationView) -> bool {
+    pub(super) fn prepare_move(
+        &mut self,
+        server: &Server,
+        view: &ReplicationView,
+        checkpoints: &mut Checkpoints,
+        slots: &LogicalSlots,
+    ) -> bool {
         let is_target =
             |peer: &&Peer| peer.is_move_target && peer.is_up && view.record.in_sync.contains(&peer.id);
-        let state = &mut self.primary;
         let Some(target) = view.peers.iter().find(is_target) else {
-            state.pending_move = None;
-            return state.checkpoints.is_dirty || !state.failover_slots.is_empty();
+            self.0 = None;
+            return checkpoints.is_dirty || slots.has_failover_slots();
         };
-        let known = state.pending_move.filter(|known| known.target == target.id);
-        let pending = known.unwrap_or(PendingMove { target: target.id, since: Instant::now() });
-        state.pending_move = Some(pending);
-        if known.is_none() && state.checkpoints.is_dirty {
-            self.request_checkpoint();
+        self.0.take_if(|(known, _)| *known != target.id);
+        if self.0.is_none() && checkpoints.is_dirty {
+            checkpoints.request_checkpoint(server);
         }
-        pending.since.elapsed() < SWITCHOVER_TIMEOUT
-            && (self.primary.checkpoints.is_running() || self.lacks_copies(target))
+        let (_, since) = self.0.get_or_insert((target.id, Instant::now()));
+        since.elapsed() < SWITCHOVER_TIMEOUT
+            && (checkpoints.is_running() || slots.lacks_copies(server, target))
     }
 }

@@ -4,8 +4,7 @@
 //! could thus take the same one, and neither replication nor `pg_rewind` would notice that their data differs. Before
 //! a promotion, the missing files below the claimed epoch are therefore created, which makes the epoch the timeline.
 
-use super::control_data::parse_lsn;
-use super::data_dir::{sync_parent, unused_sibling};
+use super::files::{sorted_file_names, sync_parent, unused_sibling};
 use model::stored::{Lineage, LogPosition};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -14,6 +13,12 @@ use std::{fs, io};
 const PLACEHOLDER: &str = "# Steadfast: this timeline was used by another node, or skipped.\n";
 /// The number of ancestors in the record. A replica that missed more promotions is cloned again.
 const FORKS_MAX: usize = 64;
+
+/// Parses an LSN such as `0/1500718`.
+pub(super) fn parse_lsn(text: &str) -> Option<u64> {
+    let (high, low) = text.split_once('/')?;
+    Some(u64::from(u32::from_str_radix(high, 16).ok()?) << 32 | u64::from(u32::from_str_radix(low, 16).ok()?))
+}
 
 pub(super) fn history_name(timeline: u64) -> String {
     format!("{timeline:08X}.history")
@@ -52,15 +57,6 @@ pub(super) fn reserve_timeline(wal_dir: &Path, timeline: u64, epoch: u64) -> io:
         file_store::write_atomic(&history_path(wal_dir, missing), text.as_bytes())?;
     }
     Ok(())
-}
-
-pub(super) fn sorted_file_names(dir: &Path) -> io::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        names.extend(entry?.file_name().into_string());
-    }
-    names.sort_unstable();
-    Ok(names)
 }
 
 /// Removes the placeholders of a promotion that did not finish. A standby would try to follow the latest one.

@@ -73,7 +73,12 @@ impl Log {
 
     /// Returns the tail of the log, to help explain why the program exited.
     pub(super) fn tail(&self) -> String {
-        self.read_last_bytes(resource_api::Outcome::OUTPUT_MAX_BYTES as u64)
+        self.read_end(resource_api::Outcome::OUTPUT_MAX_BYTES as u64)
+    }
+
+    /// Returns the last `count` bytes, as text.
+    pub(super) fn read_end(&self, count: u64) -> String {
+        self.read_last_bytes(count)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .unwrap_or_default()
     }
@@ -87,9 +92,7 @@ impl Log {
     pub(super) fn tail_since(&self, length: u64) -> String {
         let now = self.length();
         let new = if now < length { now } else { now - length };
-        self.read_last_bytes(new.min(resource_api::Outcome::OUTPUT_MAX_BYTES as u64))
-            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-            .unwrap_or_default()
+        self.read_end(new.min(resource_api::Outcome::OUTPUT_MAX_BYTES as u64))
     }
 
     fn read_last_bytes(&self, count: u64) -> io::Result<Vec<u8>> {

@@ -249,6 +249,11 @@ impl Program {
         self.log.tail()
     }
 
+    /// Returns more of the log than its tail: the last `count` bytes.
+    pub(in crate::types) fn log_end(&self, count: u64) -> String {
+        self.log.read_end(count)
+    }
+
     async fn spawn(&self, job: Job) -> Result<ProcessIdentity, Outcome> {
         let job = Job { output_file: Some(self.log.path().to_owned()), ..job };
         let job = self.attach_job(job)?;

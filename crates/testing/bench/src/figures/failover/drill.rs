@@ -35,6 +35,11 @@ const CPU_PERCENT_MAX: f64 = 5.0;
 
 /// Runs the benchmark.
 pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
+    // `--only cpu` is short enough to compare two programs several times.
+    if !place.only.is_empty() {
+        let (_, start, percent) = start_programs(place).await?;
+        return Ok(vec![start, Figure::number("CPU per node for them, without drills", percent, "%")]);
+    }
     let hosts = Hosts::form(&place.binary, &file("default", DUMMY)).await?;
     for index in 0..MEMBERS {
         hosts.host(index).command("sh").args(["-ec", PREPARE]).status()?;
@@ -115,27 +120,35 @@ async fn takeover(hosts: &Hosts, rounds: usize, is_drilling: bool) -> Result<Fig
     Ok(outage_figure(name, outages, LIMIT, "probed over HTTP"))
 }
 
-/// The same groups run in both periods, so the difference is the cost of the drills.
-async fn many_groups(place: &BenchSettings) -> Result<[Figure; 3], BenchError> {
-    let configuration = |keys: &str| {
-        let group = |number| {
-            format!(
-                "[[group]]\nname = \"g{number}\"\n{keys}\n[[group.resource]]\nname = \"app\"\ntype = \"process\"\n\
-                 command = [\"/bin/sleep\", \"infinity\"]\n"
-            )
-        };
-        "[cluster]\nname = \"bench\"\n".to_owned() + &(0..GROUPS).map(group).collect::<String>()
+/// The configuration of many groups with one program each, and with these keys.
+fn configure_programs(keys: &str) -> String {
+    let group = |number| {
+        format!(
+            "[[group]]\nname = \"g{number}\"\n{keys}\n[[group.resource]]\nname = \"app\"\ntype = \"process\"\n\
+             command = [\"/bin/sleep\", \"infinity\"]\n"
+        )
     };
+    "[cluster]\nname = \"bench\"\n".to_owned() + &(0..GROUPS).map(group).collect::<String>()
+}
+
+/// Starts them without drills. Returns the cluster, the time of the start, and the CPU usage afterwards.
+async fn start_programs(place: &BenchSettings) -> Result<(Hosts, Figure, f64), BenchError> {
     let hosts = Hosts::form_empty(&place.binary, Tiebreaker::Node, MEMBERS).await?;
     let began = Instant::now();
-    hosts.run(0, &["apply", "--file", "-"], &configuration("drill = \"off\""))?;
+    hosts.run(0, &["apply", "--file", "-"], &configure_programs("drill = \"off\""))?;
     while began.elapsed() < START_TIMEOUT && !hosts.poll_statuses().await.iter().flatten().any(is_online) {
         sleep(POLL_INTERVAL).await;
     }
     let start = Figure::time(format!("{GROUPS} programs online after one apply"), began.elapsed());
     hosts.wait_until_stable().await?;
-    let without = cpu_percent(&hosts, CPU_SPAN).await?;
-    hosts.run(0, &["apply", "--file", "-"], &configuration(""))?;
+    let percent = cpu_percent(&hosts, CPU_SPAN).await?;
+    Ok((hosts, start, percent))
+}
+
+/// The same groups run in both periods, so the difference is the cost of the drills.
+async fn many_groups(place: &BenchSettings) -> Result<[Figure; 3], BenchError> {
+    let (hosts, start, without) = start_programs(place).await?;
+    hosts.run(0, &["apply", "--file", "-"], &configure_programs(""))?;
     let initial = cpu_percent(&hosts, BURST_TIME).await? - without;
     let burst =
         Figure::number(format!("CPU per node for their drills in the first {BURST_TIME:?}"), initial, "%");

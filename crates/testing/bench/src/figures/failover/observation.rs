@@ -36,9 +36,13 @@ const PREPARE: &str = "mkdir -p /srv/sites; for n in $(seq 0 19); do
 
 /// Runs the benchmark.
 pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
-    let mut figures = vec![measure_detection(place, 0).await?];
-    figures
-        .push(measure_detection(place, std::thread::available_parallelism().map_or(2, usize::from)).await?);
+    let mut figures = Vec::new();
+    // With `--only cpu`, an earlier release can be measured too.
+    if place.only.is_empty() {
+        for busy_loops in [0, std::thread::available_parallelism().map_or(2, usize::from)] {
+            figures.push(measure_detection(place, busy_loops).await?);
+        }
+    }
     figures.push(measure_proxy(place).await?);
     Ok(figures)
 }

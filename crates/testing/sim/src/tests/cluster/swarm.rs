@@ -7,8 +7,9 @@
 //!
 //! 1. The seed chooses its `features`. The cluster is formed (`membership`) and gets a random `config`.
 //! 2. `faults`, `edits` and other actions (`admin`, `force`, `membership`, `profile`, `shutdown`) overlap with each other
-//!    and with slow starts and stops (`operations`). Monitors (`monitor`, `supervisor`, `replica`) fail independently of
-//!    their daemons. Clients write to the databases (`data`).
+//!    and with slow starts and stops (`operations`). Monitors (`monitor`, `supervisor`) fail independently of
+//!    their daemons. Clients write to the databases (`data`). The real supervisor of a replicated database (`supervision`,
+//!    `replica_record`) controls a model of its `server`, which has its own `defects`.
 //! 3. The faults end, and the cluster must recover (`recovery`).
 //! 4. Further edits are applied to the healthy cluster (`forecast`).
 //!
@@ -16,7 +17,7 @@
 //! |---|---|---|
 //! | exclusive | Each address, volume, unit, program and primary is active at most once | `kernel` |
 //! | durable | An acknowledged write stays readable, unless an administrator has accepted its loss | `data` |
-//! | available | After the faults, exactly the configured assets run | `recovery` |
+//! | available | After the faults, exactly the configured assets run, and every replica streams | `recovery`, `defects` |
 //! | status | A resource that the leader shows as online is running | `recovery` |
 //! | forecast | An edit interrupts exactly what `apply` announces; a pure rename interrupts nothing | `forecast` |
 //!
@@ -32,6 +33,7 @@ mod asset;
 mod cases;
 mod config;
 mod data;
+mod defects;
 mod edits;
 mod faults;
 mod features;
@@ -43,9 +45,11 @@ mod monitor;
 mod operations;
 mod profile;
 mod recovery;
-mod replica;
+mod replica_record;
+mod server;
 mod shutdown;
 mod statistics;
+mod supervision;
 mod supervisor;
 
 use crate::tests::cluster::database::spawn;
@@ -302,6 +306,8 @@ async fn run_phases(world: &Shared, wakeups: &mut UnboundedReceiver<()>) -> Opti
     world.lock().has_no_violations().then_some(())?;
     world.lock().end_fault_phase();
     let mut leader = recovery::await_recovery(world, wakeups).await?;
+    // An edit could bring back a database whose defect no instance has had a chance to report.
+    world.lock().swarm.data.defects.clear();
     if world.lock().swarm.broken.is_some() {
         world.lock().count_moved_chain(leader);
         world.lock().repair_service();

@@ -4,12 +4,14 @@
 //! administrator has accepted its loss.
 
 use super::asset::{Asset, Kind};
+use super::defects::Defect;
+use super::server::Phase;
 use super::statistics::Situation;
 use crate::tests::cluster::specification::index;
 use crate::tests::cluster::world::World;
 use model::RequestId;
 use model::stored::LogPosition;
-use replication::sync_set::Awaited;
+use replica_supervision::Contents;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The probability that a client writes to a database in one step.
@@ -23,9 +25,17 @@ pub(super) struct Directory {
     pub(super) forks: Vec<LogPosition>,
     /// The numbers of the writes, in order.
     pub(super) log: Vec<u64>,
+    pub(super) has_unclaimed_timeline: bool,
+    pub(super) is_half_rewound: bool,
+    /// No server starts with it.
+    pub(super) is_damaged: bool,
 }
 
 impl Directory {
+    pub(super) fn contents(&self) -> Contents {
+        if self.is_half_rewound { Contents::HalfRewound } else { Contents::Database }
+    }
+
     pub(super) fn end(&self) -> LogPosition {
         LogPosition { timeline: self.timeline, offset: self.log.len() as u64 }
     }
@@ -47,6 +57,8 @@ pub(super) struct Data {
     pub(super) consents: Vec<Consent>,
     /// The replicated data directories of which one edit has removed one and added another.
     pub(super) replaced: BTreeSet<Asset>,
+    /// The defects of hosts.
+    pub(super) defects: BTreeSet<(usize, Asset, Defect)>,
     last_write: u64,
 }
 
@@ -59,10 +71,15 @@ impl World {
         self.swarm.data.directories.entry((self.swarm.nodes[node].host, asset)).or_default()
     }
 
+    pub(super) fn remove_directory(&mut self, node: usize, asset: Asset) {
+        self.swarm.data.directories.remove(&(self.swarm.nodes[node].host, asset));
+    }
+
     /// Lets the databases of a node replicate, and clients read from and write to them.
     pub(super) fn step_databases(&mut self, node: usize) {
         let present = self.kernel(node).activations.iter().map(|activation| activation.asset);
         for asset in present.filter(|asset| asset.kind.has_data()).collect::<Vec<_>>() {
+            self.advance_server(node, asset);
             if self.is_serving(node, asset) {
                 self.check_durability(node, asset);
                 self.write_and_acknowledge(node, asset);
@@ -72,7 +89,6 @@ impl World {
                 // Like PostgreSQL, the replica appends from its own offset, without comparing the earlier contents.
                 own.log.extend(source.log.iter().skip(own.log.len()));
                 (own.timeline, own.forks) = (source.timeline, source.forks);
-                self.kernel(node).activation_mut(asset).unwrap().server.is_verified = true;
             }
         }
     }
@@ -87,7 +103,9 @@ impl World {
 
     /// Returns the primary from which the replica on `node` is streaming.
     pub(super) fn stream_source(&self, node: usize, asset: Asset) -> Option<usize> {
-        let (primary, epoch) = self.swarm.nodes[node].kernel.activation(asset)?.server.source?;
+        let server =
+            self.server(node, asset).filter(|it| it.phase == Phase::Accepting && !it.waits_for_archive)?;
+        let (primary, epoch) = server.source?;
         let (own, theirs) = (self.directory(node, asset)?, self.directory(primary, asset)?);
         let is_compatible = own.identity == theirs.identity && theirs.timeline == epoch;
         (is_compatible && self.can_connect(node, primary, asset)).then_some(primary)
@@ -110,8 +128,8 @@ impl World {
         let (durable, situation) =
             match &self.swarm.nodes[node].kernel.activation(asset).unwrap().server.awaited {
                 _ if asset.kind == Kind::Database => (u64::MAX, Situation::LocalWrite),
-                Awaited::Blocked => return,
-                Awaited::Replicas(replicas) => {
+                None => return,
+                Some(replicas) => {
                     let flushed =
                         replicas.iter().map(|it| self.flushed_offset(node, index(*it), asset).unwrap_or(0));
                     (flushed.min().unwrap_or(u64::MAX), Situation::ReplicatedWrite)

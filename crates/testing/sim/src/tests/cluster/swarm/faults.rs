@@ -32,6 +32,8 @@ counted_enum! {
         ResourceCrash,
         /// A service crashes, and permanently fails to start on its host.
         BreakService,
+        /// One of the faults in `defects`.
+        BreakDatabase,
     }
 }
 
@@ -128,6 +130,7 @@ impl World {
             }
             Fault::FailedSync => self.machines[node].disk.fail_next_sync(),
             Fault::ClockJump => self.step_wall_clock(node),
+            Fault::BreakDatabase => self.break_database(node)?,
             Fault::ResourceCrash | Fault::BreakService => {
                 self.crash_resource(node, fault == Fault::BreakService)?;
             }

@@ -124,6 +124,9 @@ impl Features {
             // It applies only to a replicated database, and would hardly occur otherwise.
             features.actions.extend([Action::AcceptDataLoss; 2]);
         }
+        if features.kinds.contains(&Kind::Replicated) && rng.per_mille(700) {
+            features.faults.extend([Fault::BreakDatabase; 8]);
+        }
         if rng.per_mille(500) {
             // Only this fault leaves an operation running that no daemon knows of.
             features.overlap_faults.extend([Fault::KillDaemon; 6]);

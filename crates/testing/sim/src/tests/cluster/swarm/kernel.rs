@@ -3,7 +3,7 @@
 //! The oracle "exclusive" requires that each asset is active at most once in the cluster.
 
 use super::asset::{Asset, Kind};
-use super::replica::Server;
+use super::server::{Phase, Server};
 use super::statistics::Situation;
 use crate::tests::cluster::world::World;
 use execution::Target;
@@ -104,7 +104,9 @@ impl World {
         if std::mem::replace(&mut activation.is_primary, is_primary) == is_primary {
             return;
         }
-        activation.server = Server::default();
+        if !is_primary {
+            self.stop_server(node, asset);
+        }
         self.record(node, format!("{asset} is {}", if is_primary { "promoted" } else { "demoted" }));
         match is_primary {
             true => self.swarm.statistics.count(Situation::Promotion),
@@ -154,7 +156,14 @@ impl World {
     }
 
     pub(super) fn is_serving(&self, node: usize, asset: Asset) -> bool {
-        let is_primary = || self.swarm.nodes[node].kernel.activation(asset).is_some_and(|it| it.is_primary);
+        let is_accepting =
+            |it: &Activation| asset.kind != Kind::Replicated || it.server.phase == Phase::Accepting;
+        let is_primary = || {
+            self.swarm.nodes[node]
+                .kernel
+                .activation(asset)
+                .is_some_and(|it| it.is_primary && is_accepting(it))
+        };
         self.is_running(node, asset) && (!asset.kind.is_clone() || is_primary())
     }
 

@@ -6,8 +6,8 @@
 use super::SwarmEvent;
 use super::asset::{Asset, Kind};
 use super::operations::Operation;
-use super::replica::Supervision;
 use super::statistics::Situation;
+use super::supervision::Supervision;
 use crate::tests::cluster::world::{Event, World};
 use model::{GroupName, Moment, ResourceName};
 use resource_api::deadline::enforcement_time;
@@ -261,7 +261,7 @@ impl World {
             if operation.call.verb == Verb::Online && outcome.is_success() {
                 resource.is_healthy = resource.is_healthy.map(|_| true);
             }
-            if !operation.call.verb.is_read_only() && operation.call.verb != Verb::Promote {
+            if matches!(operation.call.verb, Verb::Online | Verb::Offline | Verb::Terminate) {
                 resource.supervision = Supervision::default();
             }
             if operation.asset.kind == Kind::Promotable && outcome.is_success() {

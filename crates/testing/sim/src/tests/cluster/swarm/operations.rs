@@ -87,7 +87,7 @@ impl World {
     }
 
     /// Returns `true` with this probability during the fault phase, and `false` otherwise.
-    fn draw(&mut self, per_mille: u64) -> bool {
+    pub(super) fn draw(&mut self, per_mille: u64) -> bool {
         self.now_us < self.healed_us && self.rng.per_mille(per_mille)
     }
 

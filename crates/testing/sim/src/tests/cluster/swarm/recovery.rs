@@ -16,8 +16,9 @@ use model::stored::{Command, GroupChange, NodeIntent};
 use planner::State;
 use std::collections::BTreeSet;
 
-/// The time within which the cluster must recover. It allows for several takeovers with the profile `patient`.
-const RECOVERY_TIMEOUT_US: u64 = 120_000_000;
+/// The time within which the cluster must recover. It allows for several takeovers with the profile `patient`, and for
+/// the deadline of a database that makes no progress.
+const RECOVERY_TIMEOUT_US: u64 = 180_000_000;
 
 /// The time without any start, stop or change of role after which the cluster counts as recovered.
 const STABLE_US: u64 = 1_500_000;
@@ -86,7 +87,9 @@ impl World {
             return Err("the administrator's commands do not take effect".to_owned());
         }
         self.help_if_permitted(leader, &config);
+        self.repair_databases();
         self.check_assets(&config)?;
+        self.check_replicas()?;
         // Such a resource still serves clients, until its termination is retried. Its group may have been removed.
         let has_unstopped = |node: &usize| {
             let groups = self.daemons[*node].runner.report(0).groups;
@@ -149,7 +152,9 @@ impl World {
                 || self.machines.iter().any(|it| it.is_retired)
         };
         let Some(asset) = config.assets().filter(is_down).find(may_promote) else { return };
-        let position = |node: &usize| self.directory(*node, asset).map(|directory| directory.end());
+        let position = |node: &usize| {
+            self.directory(*node, asset).filter(|it| !it.is_half_rewound).map(|it| (it.end(), !it.is_damaged))
+        };
         if let Some(best) = self.current_nodes().max_by_key(position) {
             let (group, host) = (config.group_of(asset).unwrap().name, self.swarm.nodes[best].host);
             // This is no consent: the most advanced replica must have every acknowledged write.

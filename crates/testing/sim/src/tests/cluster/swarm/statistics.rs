@@ -53,7 +53,13 @@ counted_enum! {
         Promotion,
         LocalWrite,
         ReplicatedWrite,
-        ReplicaRepaired,
+        ReplicaRewound,
+        DataSetAside,
+        ArchiveBypassed,
+        PrimaryRestarted,
+        /// A primary that served no clients has failed, for a successor or for a restart.
+        PrimaryGaveUp,
+        CloneRemedyFollowed,
         AcceptedLoss,
         /// A monitor stopped a group because its copy of the lease had expired.
         MonitorDeadlinePassed,

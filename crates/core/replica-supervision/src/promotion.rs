@@ -1,0 +1,178 @@
+//! The stages of a promotion: the claim of a new epoch (rules 1 and 7), and the end of the standby's recovery (rule 5).
+
+use crate::action::{Action, Urgency};
+use crate::context::Context;
+use crate::decision::{Decision, fail_resource, require_fact, take_action};
+use crate::launch::{Launch, start_restore};
+use crate::progress::Progress;
+use crate::query::{Activity, Contents, Facts, Query, ReplayBlocker, ServerState};
+use model::Moment;
+use model::stored::{DataIdentity, LogPosition, ReplicaChange};
+use replication::record::promotion_position;
+use std::time::Duration;
+
+/// How long the cluster database may take to accept the promotion.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a standby may stay in recovery before the cause is investigated.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a promotion waits for the archive without progress, before the standby is restarted without it.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The number of starts within a promotion: with the given settings, the primary's limits, and the previous settings.
+const START_ATTEMPTS: u32 = 3;
+
+/// An epoch that the record has granted to this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(crate) token: u64,
+    pub(crate) epoch: u64,
+}
+
+/// The stage of a promotion. After a restart of the server, it returns to the first one and keeps its claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The server is being started, or the end of its log is not known yet.
+    Preparing,
+    /// The request for the log that ends at `end` has this token, if it has been sent.
+    Claiming { end: LogPosition, token: Option<u64>, since: Moment },
+    /// The server has been told to leave recovery.
+    EndingRecovery { checked_at: Moment },
+}
+
+/// One attempt to become the primary.
+#[derive(Debug)]
+pub(crate) struct Promotion {
+    pub(crate) stage: Stage,
+    pub(crate) claim: Option<Claim>,
+    pub(crate) failed_starts: u32,
+    archive_wait: Progress,
+}
+
+impl Promotion {
+    pub(crate) fn new(launch: &Launch) -> Self {
+        let failed_starts = launch.error.is_some().into();
+        Self { stage: Stage::Preparing, claim: None, failed_starts, archive_wait: Progress::default() }
+    }
+
+    pub(crate) fn record_stop(&mut self) {
+        self.stage = Stage::Preparing;
+        self.archive_wait = Progress::default();
+    }
+
+    pub(crate) fn record_request(&mut self, new: u64) {
+        if let Stage::Claiming { token, .. } = &mut self.stage {
+            *token = Some(new);
+        }
+    }
+
+    /// Makes sure that the data directory holds a database, and starts its server.
+    pub(crate) fn start_server(&self, cx: &Context<'_>, facts: &Facts, launch: &mut Launch) -> Decision {
+        match require_fact(&facts.contents, Query::Contents)? {
+            Contents::Database => {}
+            Contents::Empty if has_consent(cx) => return take_action(Action::Initialize),
+            _ => {
+                return fail_resource(format!("{} does not hold the group's database", cx.settings.data_dir));
+            }
+        }
+        if let Some(error) = launch.error.as_ref().filter(|_| self.failed_starts >= START_ATTEMPTS) {
+            return fail_resource(format!("the server does not start: {error}"));
+        }
+        let database = launch.require_database(facts)?;
+        start_restore(cx, database)?;
+        launch.start_standby(cx, facts, &database.control)
+    }
+
+    /// Bypasses an archive for which the server has waited too long. `counter` measures the progress of its replay.
+    pub(crate) fn limit_archive_wait(
+        &mut self,
+        now: Moment,
+        activity: Activity,
+        counter: Option<u64>,
+        launch: &mut Launch,
+    ) -> Decision {
+        let is_waiting = matches!(activity, Activity::Restoring | Activity::Retrying);
+        self.archive_wait.record_counter(now, is_waiting.then(|| counter.unwrap_or(0)));
+        if self.archive_wait.stall_duration(now) >= ARCHIVE_TIMEOUT {
+            launch.bypass_archive()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Begins a new epoch for a log that ends at `end`, and then tells the server to leave recovery.
+    pub(crate) fn claim_epoch(
+        &mut self,
+        cx: &Context<'_>,
+        end: LogPosition,
+        identity: Option<&DataIdentity>,
+        is_verified: bool,
+    ) -> Decision {
+        let record = &cx.view.record;
+        let since = match self.stage {
+            Stage::Claiming { token: Some(token), .. } if token == record.token => {
+                self.claim = Some(Claim { token, epoch: record.epoch });
+                cx.now
+            }
+            Stage::Claiming { since, .. } => since,
+            Stage::Preparing | Stage::EndingRecovery { .. } => {
+                self.stage = Stage::Claiming { end, token: None, since: cx.now };
+                cx.now
+            }
+        };
+        if let Some(Claim { epoch, .. }) = self.claim {
+            self.stage = Stage::EndingRecovery { checked_at: cx.now };
+            return take_action(Action::Promote { timeline: end.timeline, epoch });
+        } else if cx.now.since(since) >= CLAIM_TIMEOUT {
+            let group = &cx.settings.group;
+            return fail_resource(format!(
+                "the cluster database did not accept the promotion; see `steadfast explain {group}`"
+            ));
+        }
+        let Some(identity) = identity.cloned() else {
+            return fail_resource("the identity of the database is unknown");
+        };
+        // A standby that has streamed since its start was not rolled back, but may still replay an older timeline.
+        let position =
+            Some(promotion_position(record, cx.view.me, end)).max(record.position.filter(|_| is_verified));
+        take_action(Action::Request(ReplicaChange::Promote { identity, position }))
+    }
+
+    /// Waits until the server has replayed its log, and ends whatever delays that.
+    pub(crate) fn end_recovery(&mut self, cx: &Context<'_>, facts: &Facts, launch: &mut Launch) -> Decision {
+        let is_due = matches!(self.stage, Stage::EndingRecovery { checked_at } if cx.now.since(checked_at) >= CHECK_INTERVAL);
+        match require_fact(&facts.server, Query::Server)? {
+            ServerState::Writable => take_action(Action::BecomePrimary),
+            ServerState::Inaccessible(error) => fail_resource(error.text.clone()),
+            ServerState::Standby if is_due => {
+                let blocker = *require_fact(&facts.replay_blocker, Query::ReplayBlocker)?;
+                if blocker == Some(ReplayBlocker::Limits) {
+                    return take_action(Action::Stop(Urgency::Orderly));
+                }
+                let status = require_fact(&facts.standby, Query::Standby)?;
+                self.limit_archive_wait(cx.now, status.activity, Some(status.replayed), launch)?;
+                self.stage = Stage::EndingRecovery { checked_at: cx.now };
+                take_action(Action::EndConflicts)
+            }
+            ServerState::Refusing { .. } => {
+                let startup = require_fact(&facts.startup, Query::Startup)?;
+                self.limit_archive_wait(cx.now, startup.activity, startup.work, launch)
+            }
+            ServerState::Standby | ServerState::Unresponsive => Ok(()),
+        }
+    }
+}
+
+/// Rule 7: before the first promotion, the leader has compared the data of all nodes.
+fn has_consent(cx: &Context<'_>) -> bool {
+    cx.view.record.identity.is_none() || cx.view.record.consent == Some(cx.view.me)
+}
+
+/// Fails for data that only an administrator may promote.
+pub(crate) fn check_consent(cx: &Context<'_>, facts: &Facts) -> Decision {
+    if !has_consent(cx) && require_fact(&facts.markers, Query::Markers)?.is_restored {
+        fail_resource("a restored backup is promoted only with `steadfast group promote`")
+    } else if cx.settings.has_outside_source && cx.view.record.consent != Some(cx.view.me) {
+        fail_resource("a copy of an outside primary is promoted only with `steadfast group promote`")
+    } else {
+        Ok(())
+    }
+}

@@ -1,0 +1,336 @@
+//! Tests of the deadlines and of the rules about serving clients. The cluster simulation checks the rules about data.
+
+use crate::*;
+use model::stored::{DataIdentity, Lineage, LogPosition, ReplicaRecord, ReplicationReport, ReplicationState};
+use model::{Moment, NodeId, Secret};
+use resource_api::replication::{Peer, ReplicationView};
+use resource_api::{Outcome, Role};
+use std::time::Duration;
+
+const ME: NodeId = NodeId(1);
+const OTHER: NodeId = NodeId(2);
+const END: LogPosition = LogPosition { timeline: 1, offset: 100 };
+
+/// An instance in a group of two members, with a server that answers as the fields say.
+struct Instance {
+    supervisor: Supervisor,
+    role: Role,
+    now: Moment,
+    view: ReplicationView,
+    vitals: Vitals,
+    /// `None` while no server runs.
+    server: Option<ServerState>,
+    /// The state after each start.
+    started_server: Option<ServerState>,
+    activity: Activity,
+    has_primary_log: bool,
+    is_promoting: bool,
+    /// The actions so far, each with its time in seconds.
+    actions: Vec<(u64, Action)>,
+    report: ReplicationReport,
+}
+
+fn control() -> Control {
+    let identity = DataIdentity { id: "7".to_owned(), format: 15 };
+    Control { identity, reached: END, is_backup: false, is_standby_shut_down: true }
+}
+
+fn refusing(work: Option<u64>) -> Option<ServerState> {
+    Some(ServerState::Refusing { error: "it is in recovery".to_owned(), work })
+}
+
+impl Instance {
+    fn new(role: Role) -> Self {
+        let primary = Some(if role == Role::Primary { ME } else { OTHER });
+        let record = ReplicaRecord {
+            identity: Some(control().identity),
+            epoch: 1,
+            primary,
+            in_sync: [ME, OTHER].into(),
+            lineage: Some(Lineage { timeline: 1, forks: Vec::new() }),
+            ..ReplicaRecord::default()
+        };
+        let (name, addresses) = ("n2".to_owned(), Vec::new());
+        let peers =
+            vec![Peer { id: OTHER, name, addresses, is_up: true, is_fit: true, is_move_target: false }];
+        let password = Secret::new("");
+        Self {
+            supervisor: Supervisor::new(role, true),
+            role,
+            now: Moment::default(),
+            view: ReplicationView { me: ME, record, designated: primary, peers, is_frozen: false, password },
+            vitals: Vitals {
+                probe: Probe::Passed,
+                peers: [(OTHER, Serving::Yes)].into(),
+                ..Vitals::default()
+            },
+            server: Some(if role == Role::Primary { ServerState::Writable } else { ServerState::Standby }),
+            started_server: Some(ServerState::Standby),
+            activity: Activity::Sleeping,
+            has_primary_log: true,
+            is_promoting: false,
+            actions: Vec::new(),
+            report: ReplicationReport::default(),
+        }
+    }
+
+    fn answer(&self, query: &Query) -> Observation {
+        let activity = self.activity;
+        match query {
+            Query::Process { .. } if self.server.is_some() => Observation::Process(Process::Running),
+            Query::Process { .. } => Observation::Process(Process::Exited(Outcome::not_running())),
+            Query::StartError => Observation::StartError("no checkpoint".to_owned()),
+            Query::LowLimits => Observation::LowLimits(Vec::new()),
+            Query::OtherSettings { .. } => Observation::OtherSettings(false),
+            Query::Contents => Observation::Contents(Contents::Database),
+            Query::Database { .. } => {
+                Observation::Database(Database { control: control(), restore: None, adoption_obstacle: None })
+            }
+            Query::Control => Observation::Control(control()),
+            Query::Markers => Observation::Markers(Markers::default()),
+            Query::Server => Observation::Server(self.server.clone().or(refusing(None)).unwrap()),
+            Query::Startup => Observation::Startup(Startup { activity, work: Some(0), has_receiver: false }),
+            Query::Timeline => Observation::Timeline(Some(1)),
+            Query::Upstream => Observation::Upstream(None),
+            Query::Standby => {
+                let is_drained = activity == Activity::Sleeping;
+                Observation::Standby(StandbyStatus {
+                    replayed: 100,
+                    received: 100,
+                    stream: None,
+                    activity,
+                    is_drained,
+                })
+            }
+            Query::Position { .. } => Observation::Position(END),
+            Query::Source { .. } => {
+                Observation::Source(Ok(SourceFacts { has_checkpoint: true, has_log: self.has_primary_log }))
+            }
+            Query::ReplayBlocker => Observation::ReplayBlocker(None),
+            Query::Primary => {
+                let (awaited, replicas) = (Some(vec![OTHER]), [(OTHER, 0)].into());
+                Observation::Primary(PrimaryStatus { awaited, replicas, ..PrimaryStatus::default() })
+            }
+            Query::Upkeep(_) => Observation::Upkeep(Findings::default()),
+        }
+    }
+
+    fn perform(&mut self, action: &Action) -> Effect {
+        self.actions.push((self.now.0.as_secs(), action.clone()));
+        match action {
+            Action::Start(options) => {
+                self.server = self.started_server.clone();
+                self.activity = if options.bypasses_archive { Activity::Sleeping } else { self.activity };
+            }
+            Action::Stop(_) | Action::SetAside(_) => self.server = None,
+            Action::MeasureEnd => {
+                self.server = None;
+                return Effect::Measured(Control { is_standby_shut_down: false, ..control() });
+            }
+            Action::Request(_) => {
+                self.view.record.token = 9;
+                return Effect::Requested(9);
+            }
+            Action::Promote { .. } if self.activity != Activity::Restoring => {
+                self.server = Some(ServerState::Writable);
+            }
+            Action::BecomePrimary => (self.role, self.is_promoting) = (Role::Primary, false),
+            _ => {}
+        }
+        Effect::Done
+    }
+
+    /// Runs the loop for this many seconds, or until it fails.
+    fn run(&mut self, seconds: u64) -> Result<(), String> {
+        let end = self.now.plus(Duration::from_secs(seconds));
+        while self.now < end {
+            match self.is_promoting {
+                true => self.supervisor.continue_promotion(),
+                false => self.supervisor.begin_step(self.now, self.role),
+            }
+            match self.run_step() {
+                Ending::Failed(failure) => return Err(failure.text),
+                Ending::Pause { report: Some(report), .. } => self.report = *report,
+                Ending::Pause { .. } | Ending::Promoted => {}
+            }
+            self.now = self.now.plus(Duration::from_millis(250));
+        }
+        Ok(())
+    }
+
+    fn run_step(&mut self) -> Ending {
+        let (view, vitals) = (&self.view.clone(), &self.vitals.clone());
+        let settings = &Settings {
+            group: "db".to_owned(),
+            node: "n1".to_owned(),
+            synchronous_replicas: 1,
+            service_timeout: Duration::from_secs(15),
+            upstream: view.source().map(|_| Upstream("n2".to_owned())),
+            ..Settings::default()
+        };
+        let cx = &Context { now: self.now, view, settings, vitals };
+        loop {
+            match self.supervisor.next_instruction(cx) {
+                Instruction::Observe(query) => self.supervisor.record_answer(cx, Ok(self.answer(&query))),
+                Instruction::Act(action) => {
+                    let effect = self.perform(&action);
+                    self.supervisor.record_effect(cx, &action, Ok(effect));
+                }
+                Instruction::Finish(ending) => return ending,
+            }
+        }
+    }
+
+    fn begin_promotion(&mut self) {
+        (self.view.designated, self.view.record.primary, self.is_promoting) = (Some(ME), Some(ME), true);
+        self.supervisor.begin_promotion(self.now);
+    }
+
+    /// The time of each start, and whether it has bypassed the archive.
+    fn starts(&self) -> Vec<(u64, bool)> {
+        let to_start = |(second, action): &(u64, Action)| match action {
+            Action::Start(options) => Some((*second, options.bypasses_archive)),
+            _ => None,
+        };
+        self.actions.iter().filter_map(to_start).collect()
+    }
+
+    fn has_set_aside(&self) -> bool {
+        self.actions.iter().any(|(_, action)| matches!(action, Action::SetAside(_)))
+    }
+
+    fn problem(&self) -> &str {
+        self.report.problem.as_deref().unwrap_or_default()
+    }
+}
+
+fn failing_primary() -> Instance {
+    let mut primary = Instance::new(Role::Primary);
+    primary.vitals.probe = Probe::Failed("no locale".to_owned());
+    primary
+}
+
+#[test]
+fn primary_that_serves_no_clients_fails_after_the_timeout() {
+    let mut primary = failing_primary();
+    assert_eq!(
+        (primary.run(15), primary.problem(), primary.report.cannot_serve),
+        (Ok(()), "no locale", true)
+    );
+    assert_eq!(primary.run(1), Err("for 15 s, no locale".to_owned()));
+}
+
+#[test]
+fn primary_keeps_its_role_without_a_member_that_serves_and_in_maintenance_mode() {
+    let changes: [fn(&mut Instance); 6] = [
+        |it| it.vitals.peers = [(OTHER, Serving::No)].into(),
+        |it| it.vitals.peers.clear(),
+        |it| it.view.record.in_sync = [ME].into(),
+        |it| it.view.peers[0].is_up = false,
+        |it| it.view.is_frozen = true,
+        |it| it.vitals.probe = Probe::Blocked("no locale".to_owned()),
+    ];
+    for change in changes {
+        let mut primary = failing_primary();
+        change(&mut primary);
+        assert_eq!((primary.run(1_000), primary.problem()), (Ok(()), "no locale"));
+    }
+}
+
+#[test]
+fn successor_of_a_failed_primary_gives_up_only_after_it_has_served_for_ten_minutes() {
+    let mut instance = Instance::new(Role::Replica);
+    instance.vitals.peers = [(OTHER, Serving::No)].into();
+    instance.run(1).unwrap();
+    instance.begin_promotion();
+    instance.vitals.peers = [(OTHER, Serving::Yes)].into();
+    for (seconds_served, gives_up) in [(500, false), (601, true)] {
+        instance.vitals.probe = Probe::Passed;
+        instance.run(seconds_served).unwrap();
+        instance.vitals.probe = Probe::Failed("no locale".to_owned());
+        assert_eq!((instance.role, instance.run(100).is_err()), (Role::Primary, gives_up));
+    }
+}
+
+#[test]
+fn recovery_of_the_only_primary_is_ended_only_without_progress() {
+    let mut primary = Instance::new(Role::Primary);
+    primary.view.record.in_sync = [ME].into();
+    for work in 0..10 {
+        primary.server = refusing(Some(work));
+        primary.run(250).unwrap();
+    }
+    assert_eq!(primary.problem(), "the server refuses connections: it is in recovery");
+    assert!(primary.run(60).unwrap_err().contains("no progress for 5 min"));
+}
+
+#[test]
+fn replica_whose_database_fails_says_so_and_names_the_remedy() {
+    let mut replica = Instance::new(Role::Replica);
+    replica.vitals.probe = Probe::Failed("no locale".to_owned());
+    replica.run(100).unwrap();
+    assert_eq!(
+        replica.problem(),
+        "no locale; if its data is damaged, run `steadfast group reclone db --on n1`"
+    );
+    assert_eq!((replica.report.cannot_serve, replica.supervisor.to_announcement()), (true, Serving::No));
+}
+
+#[test]
+fn starts_that_fail_or_never_finish_back_off_and_name_the_remedy() {
+    let cases = [
+        (None, Activity::Working, "the server does not start: no checkpoint"),
+        (refusing(None), Activity::Sleeping, "the server does not finish its recovery"),
+        (refusing(None), Activity::Working, "the server does not finish its recovery"),
+    ];
+    for (server, activity, problem) in cases {
+        let mut replica = Instance::new(Role::Replica);
+        (replica.server, replica.started_server, replica.activity) = (server.clone(), server, activity);
+        replica.run(1_000).unwrap();
+        assert_eq!(replica.report.state, ReplicationState::Blocked, "{problem}");
+        assert!(replica.problem().starts_with(problem) && replica.problem().ends_with("reclone db --on n1`"));
+        let [.., (earlier, _), (latest, _)] = replica.starts()[..] else { panic!("{:?}", replica.actions) };
+        assert!(latest - earlier >= 30, "{problem}");
+    }
+}
+
+#[test]
+fn requested_clone_waits_until_the_replica_has_left_the_set_and_ends_with_the_primary() {
+    for has_primary in [true, false] {
+        let mut replica = Instance::new(Role::Replica);
+        replica.run(1).unwrap();
+        replica.supervisor.request_clone();
+        replica.run(10).unwrap();
+        assert_eq!((&replica.server, replica.has_set_aside()), (&None, false));
+        match has_primary {
+            true => replica.view.record.in_sync = [OTHER].into(),
+            false => replica.view.designated = None,
+        }
+        replica.run(1).unwrap();
+        assert_eq!((replica.has_set_aside(), replica.starts().len()), (has_primary, 1));
+    }
+}
+
+#[test]
+fn promotion_bypasses_an_archive_that_does_not_respond() {
+    let mut replica = Instance::new(Role::Replica);
+    replica.run(1).unwrap();
+    replica.activity = Activity::Restoring;
+    replica.begin_promotion();
+    replica.run(8).unwrap();
+    assert_eq!((replica.role, replica.starts()), (Role::Primary, vec![(6, true)]));
+}
+
+#[test]
+fn replica_that_needs_the_archive_returns_to_it_instead_of_replacing_its_data() {
+    let mut replica = Instance::new(Role::Replica);
+    (replica.activity, replica.has_primary_log) = (Activity::Restoring, false);
+    replica.view.record.in_sync = [OTHER].into();
+    while replica.starts().len() < 2 {
+        replica.run(1).unwrap();
+    }
+    replica.activity = Activity::Restoring;
+    replica.run(100).unwrap();
+    assert!(matches!(replica.starts()[..], [(10, true), (_, false)]), "{:?}", replica.actions);
+    assert!(replica.problem().contains("check the WAL archive") && !replica.has_set_aside());
+}

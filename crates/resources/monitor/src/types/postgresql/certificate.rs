@@ -1,0 +1,33 @@
+//! The self-signed certificate of a server that has none of its own.
+
+use super::attempt::{Attempt, failed};
+use super::generated::{self, quote_path};
+use super::host::{Host, TOOL_TIMEOUT, run_tool};
+use process::Job;
+
+/// The file with the certificate and its key.
+const PEM_FILE: &str = "server.pem";
+
+/// The settings that turn TLS on, unless the server lacks it or has a certificate in its default location.
+pub(super) async fn default_settings(host: &Host) -> Attempt<String> {
+    if host.with_data_dir(|dir| dir.join("server.crt").try_exists()).await? {
+        return Ok(String::new());
+    }
+    if generated::read_file(host, PEM_FILE).is_none() {
+        if !supports_tls(host).await {
+            return Ok(String::new());
+        }
+        // The key is ECDSA with SHA-256. Channel binding does not work with Ed25519.
+        let made = rcgen::generate_simple_self_signed(["steadfast".to_owned()])
+            .map_err(|error| failed(format!("cannot create a TLS certificate: {error}")))?;
+        generated::write_file(host, PEM_FILE, &(made.cert.pem() + &made.signing_key.serialize_pem()))?;
+    }
+    let path = quote_path(&host.files_dir.join(PEM_FILE));
+    Ok(format!("ssl = on\nssl_cert_file = {path}\nssl_key_file = {path}\n"))
+}
+
+async fn supports_tls(host: &Host) -> bool {
+    let job = host.tool_job("postgres").arg("-C").arg("ssl_library").arg("-D").arg(&host.data_dir);
+    let job = Job { separate_stderr: true, ..job.arg("-c").arg("config_file=/dev/null") };
+    run_tool(&job, TOOL_TIMEOUT).await.is_ok_and(|library| !library.trim().is_empty())
+}
