@@ -7,8 +7,13 @@ use crate::action::{Action, StartOptions, Urgency};
 use crate::context::Context;
 use crate::decision::{Decision, require_fact, require_source, take_action};
 use crate::query::{Contents, Facts, Query};
+use model::Moment;
 use model::stored::{DataIdentity, LogPosition};
 use replication::repair::{Repair, choose_repair};
+use std::time::Duration;
+
+/// The instance goes on as before for this long, if the primary does not answer when its data is to be replaced.
+const REPLACEMENT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The knowledge about the data directory. It outlasts the server.
 #[derive(Debug, Default)]
@@ -21,6 +26,8 @@ pub(crate) struct Data {
     pub(crate) is_from_backup: bool,
     /// The reason why the data must be replaced as soon as this node has left the in-sync set.
     pub(crate) replacement: Option<String>,
+    /// The replacement waits until this time, because the primary has not answered.
+    replacement_due: Moment,
 }
 
 /// Whether a pending replacement keeps the server from starting.
@@ -46,10 +53,15 @@ impl Data {
     ) -> Decision<Replacement> {
         self.replacement.take_if(|_| cx.view.source().is_none() || cx.view.is_frozen);
         let Some(reason) = self.replacement.clone() else { return Ok(Replacement::None) };
+        if cx.now < self.replacement_due {
+            return Ok(Replacement::None);
+        }
         let contents = *require_fact(&facts.contents, Query::Contents)?;
-        let is_replaceable = matches!(contents, Contents::Database | Contents::HalfRewound);
-        if !is_replaceable || require_fact(&facts.source, Query::Source { offset: 0 })?.is_err() {
+        if !matches!(contents, Contents::Database | Contents::HalfRewound) {
             self.replacement = None;
+            return Ok(Replacement::None);
+        } else if require_fact(&facts.source, Query::Source { offset: 0 })?.is_err() {
+            self.replacement_due = cx.now.plus(REPLACEMENT_RETRY_DELAY);
             return Ok(Replacement::None);
         }
         match (cx.is_member(), is_stopped) {

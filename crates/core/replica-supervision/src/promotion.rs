@@ -114,6 +114,9 @@ impl Promotion {
             }
             Stage::Claiming { since, .. } => since,
             Stage::Preparing | Stage::EndingRecovery { .. } => {
+                // A server that was stopped after it had begun the claimed timeline would begin another.
+                self.claim.take_if(|claim| end.timeline >= claim.epoch);
+
                 self.stage = Stage::Claiming { end, token: None, since: cx.now };
                 cx.now
             }
@@ -141,7 +144,9 @@ impl Promotion {
         let is_due = matches!(self.stage, Stage::EndingRecovery { checked_at } if cx.now.since(checked_at) >= CHECK_INTERVAL);
         match require_fact(&facts.server, Query::Server)? {
             ServerState::Writable => take_action(Action::BecomePrimary),
-            ServerState::Inaccessible(error) => fail_resource(error.text.clone()),
+            ServerState::Inaccessible(error) | ServerState::Broken(error) => {
+                fail_resource(error.text.clone())
+            }
             ServerState::Standby if is_due => {
                 let blocker = *require_fact(&facts.replay_blocker, Query::ReplayBlocker)?;
                 if blocker == Some(ReplayBlocker::Limits) {

@@ -167,8 +167,10 @@ pub enum ServerState {
         work: Option<u64>,
     },
     Unresponsive,
-    /// It runs, but does not let the cluster in.
+    /// It does not admit the cluster's role, or is overloaded.
     Inaccessible(Outcome),
+    /// It fails every new connection.
+    Broken(Outcome),
 }
 
 /// The activity of the process that replays the log.

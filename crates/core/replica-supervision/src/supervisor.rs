@@ -248,7 +248,10 @@ impl Supervisor {
             Action::Follow(Some(_)) => self.standby.link == Link::Detached,
             Action::Start(options) if options.mode == StartMode::Primary => cx.view.is_primary(),
             Action::Initialize | Action::Request(ReplicaChange::Promote { .. }) => self.promotion.is_some(),
-            Action::Promote { .. } | Action::BecomePrimary => claim.is_some(),
+            Action::Promote { timeline, epoch } => {
+                claim.is_some_and(|it| it.epoch == *epoch) && timeline < epoch
+            }
+            Action::BecomePrimary => claim.is_some(),
             Action::Await(_) | Action::Request(_) => self.state == State::Primary && cx.view.is_primary(),
             _ => true,
         }
@@ -328,6 +331,10 @@ impl Supervisor {
                 let cause = format!("the server refuses connections: {error}");
                 self.service.record_probe(cx.now, Probe::Failed(cause), *work);
             }
+            ServerState::Broken(error) if is_primary => {
+                self.primary.sync.record_interruption();
+                self.service.record_probe(cx.now, Probe::Failed(error.text.clone()), None);
+            }
             _ if is_primary => {
                 self.primary.sync.record_interruption();
                 self.service.record_probe(cx.now, Probe::Pending, None);
@@ -387,7 +394,8 @@ impl Supervisor {
                 self.data.replacement = Some(format!("it has diverged, and {reason}"));
             }
             (_, Effect::Cloned { is_from_backup }) => {
-                self.data = Data { is_from_backup: *is_from_backup, ..Data::default() };
+                self.data = Data::default();
+                self.data.is_from_backup = *is_from_backup;
             }
             (_, Effect::Measured(control)) => self.launch.record_measurement(cx.now, control),
             (_, Effect::Requested(token)) => match &mut self.promotion {

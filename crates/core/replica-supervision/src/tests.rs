@@ -1,7 +1,9 @@
 //! Tests of the deadlines and of the rules about serving clients. The cluster simulation checks the rules about data.
 
 use crate::*;
-use model::stored::{DataIdentity, Lineage, LogPosition, ReplicaRecord, ReplicationReport, ReplicationState};
+use model::stored::{
+    DataIdentity, Lineage, LogPosition, ReplicaChange, ReplicaRecord, ReplicationReport, ReplicationState,
+};
 use model::{Moment, NodeId, Secret};
 use resource_api::replication::{Peer, ReplicationView};
 use resource_api::{Outcome, Role};
@@ -23,6 +25,7 @@ struct Instance {
     /// The state after each start.
     started_server: Option<ServerState>,
     activity: Activity,
+    timeline: u64,
     has_primary_log: bool,
     is_promoting: bool,
     /// The actions so far, each with its time in seconds.
@@ -67,6 +70,7 @@ impl Instance {
             server: Some(if role == Role::Primary { ServerState::Writable } else { ServerState::Standby }),
             started_server: Some(ServerState::Standby),
             activity: Activity::Sleeping,
+            timeline: 1,
             has_primary_log: true,
             is_promoting: false,
             actions: Vec::new(),
@@ -102,7 +106,7 @@ impl Instance {
                     is_drained,
                 })
             }
-            Query::Position { .. } => Observation::Position(END),
+            Query::Position { .. } => Observation::Position(LogPosition { timeline: self.timeline, ..END }),
             Query::Source { .. } => {
                 Observation::Source(Ok(SourceFacts { has_checkpoint: true, has_log: self.has_primary_log }))
             }
@@ -127,9 +131,10 @@ impl Instance {
                 self.server = None;
                 return Effect::Measured(Control { is_standby_shut_down: false, ..control() });
             }
-            Action::Request(_) => {
-                self.view.record.token = 9;
-                return Effect::Requested(9);
+            Action::Request(change) => {
+                self.view.record.epoch += u64::from(matches!(change, ReplicaChange::Promote { .. }));
+                self.view.record.token += 1;
+                return Effect::Requested(self.view.record.token);
             }
             Action::Promote { .. } if self.activity != Activity::Restoring => {
                 self.server = Some(ServerState::Writable);
@@ -333,4 +338,31 @@ fn replica_that_needs_the_archive_returns_to_it_instead_of_replacing_its_data() 
     replica.run(100).unwrap();
     assert!(matches!(replica.starts()[..], [(10, true), (_, false)]), "{:?}", replica.actions);
     assert!(replica.problem().contains("check the WAL archive") && !replica.has_set_aside());
+}
+
+#[test]
+fn primary_that_fails_the_connection_of_the_loop_is_replaced_unless_it_only_denies_that() {
+    let error = Outcome::failed(resource_api::Failure::Generic, "no library");
+    for (server, gives_up) in
+        [(ServerState::Broken(error.clone()), true), (ServerState::Inaccessible(error), false)]
+    {
+        let mut primary = Instance::new(Role::Primary);
+        primary.server = Some(server);
+        assert_eq!((primary.run(20).is_err(), primary.problem()), (gives_up, "no library"));
+    }
+}
+
+#[test]
+fn server_that_is_restarted_on_the_claimed_timeline_claims_another_epoch() {
+    let mut replica = Instance::new(Role::Replica);
+    replica.activity = Activity::Restoring;
+    replica.begin_promotion();
+    replica.run(2).unwrap();
+    replica.timeline = 2;
+    replica.run(8).unwrap();
+    let promotions = replica.actions.iter().filter_map(|(_, action)| match action {
+        Action::Promote { timeline, epoch } => Some((*timeline, *epoch)),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(promotions), [(1, 2), (2, 3)]);
 }

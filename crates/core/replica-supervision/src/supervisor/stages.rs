@@ -70,7 +70,9 @@ impl Supervisor {
         let server = require_fact(&facts.server, Query::Server)?;
         match (server, &mut self.recovery) {
             (ServerState::Unresponsive, _) => report_problem("the server does not respond"),
-            (ServerState::Inaccessible(problem), _) => Err(Need::Report(problem.clone().into())),
+            (ServerState::Inaccessible(problem) | ServerState::Broken(problem), _) => {
+                Err(Need::Report(problem.clone().into()))
+            }
             (ServerState::Refusing { .. }, Some(recovery)) => {
                 recovery.advance_recovery(cx, facts, &mut self.standby, &mut self.launch, &self.data)
             }

@@ -54,7 +54,7 @@ fn state_is_named_by_status_and_by_a_move_until_a_remedy_is_applied() {
     for remedy in ["disposable = [\"/var/lib/shop\"]", "possible_owners = [\"n2\"]"] {
         wait_for("the state", || find_state().filter(|dirs| !dirs.is_empty()));
         let file = |keys: &str| configuration(keys, "").replace("\"n1\", ", "");
-        let edited = n1.apply(&file("drill = \"off\"\nrestarts = 7")).exited(0);
+        let edited = n1.apply(&file("drill = \"off\"\nrestarts = \"7 in 15m\"")).exited(0);
         assert!(edited.stderr.contains("web keeps state in /var/lib/shop on n2"), "{}", edited.stderr);
         n1.apply(&file(remedy)).ok();
         wait_for("the remedy to work", || find_state().filter(Vec::is_empty));

@@ -73,18 +73,18 @@ pub(super) fn prepare(unit_path: &str) -> Result<(), DrillError> {
                 }
             }
         }
-        keep_generated_services()
+        keep_generated_services(Path::new("/run/systemd"), Path::new(RUN_DIR))
     };
     write_units().context("write the units of the copy")
 }
 
 /// Keeps the generated services, and their drop-ins and dependencies. The other generated units mount file systems and
 /// activate devices.
-fn keep_generated_services() -> io::Result<()> {
+fn keep_generated_services(systemd_dir: &Path, run_dir: &Path) -> io::Result<()> {
     for dir in GENERATOR_DIRS {
-        let kept = Path::new(RUN_DIR).join(dir);
+        let kept = run_dir.join(dir);
         fs::create_dir_all(&kept)?;
-        for entry in optional_fs::list_dir(Path::new("/run/systemd").join(dir))? {
+        for entry in optional_fs::list_dir(systemd_dir.join(dir))? {
             let name = entry.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if ["", ".d", ".wants", ".requires"].iter().any(|end| name.ends_with(&format!(".service{end}"))) {
                 fs::rename(&entry, kept.join(name))?;
@@ -106,4 +106,33 @@ pub(super) fn execute(unit_path: &str) -> io::Error {
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .exec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_services_are_kept_with_their_drop_ins_and_dependencies() {
+        let (node, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let kept = [
+            "generator/a.service",
+            "generator.early/a.service.d/x.conf",
+            "generator.late/a.service.wants/b.service",
+        ];
+        let omitted = ["generator/srv.mount", "generator/local-fs.target.requires/srv.mount"];
+        for path in kept.iter().chain(&omitted).map(|name| node.path().join(name)) {
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "").unwrap();
+        }
+        keep_generated_services(node.path(), copy.path()).unwrap();
+        assert_eq!(kept.map(|name| copy.path().join(name).exists()), [true; 3]);
+        assert_eq!(omitted.map(|name| copy.path().join(name).exists()), [false; 2]);
+        let position = |dir: &str| DEFAULT_UNIT_PATH.split(':').position(|it| it == dir).unwrap();
+        let [early, normal, late] = GENERATOR_DIRS.map(|dir| position(&format!("{RUN_DIR}/{dir}")));
+        assert!(
+            [early, position("/etc/systemd/system"), normal, position("/lib/systemd/system"), late]
+                .is_sorted()
+        );
+    }
 }

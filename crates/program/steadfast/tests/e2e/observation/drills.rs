@@ -99,37 +99,3 @@ fn publication_during_a_drill_causes_no_alarm() {
     });
     assert_eq!([n2, n3].map(|node| node.events_with_id(events::DrillFailed::ENTRY.id)), [[], []]);
 }
-
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn drill_has_the_drop_ins_and_dependencies_that_generators_write() {
-    let cluster = hosts!(3);
-    let nodes @ [n1, n2, _] = cluster.all::<3>();
-    let Some(()) = cluster.form_under_systemd(&nodes) else { return };
-    let generator = format!(
-        "#!/bin/sh\ncd $1; mkdir app.service.d app.service.requires\n\
-         printf '[Service]\\nEnvironment=PORT=8080\\n' >app.service.d/port.conf\n\
-         ln -s {}/setup.service app.service.requires/\n",
-        Init::UNITS
-    );
-    let units = [
-        ("setup", "[Unit]\nBefore=app.service\n[Service]\nType=oneshot\nExecStart=/opt/app/setup\n"),
-        ("app", "[Service]\nExecStart=/usr/bin/python3 -m http.server ${PORT}\n"),
-    ];
-    for node in nodes {
-        node.sh("mkdir -p /run/systemd/system-generators /opt/app");
-        node.write_script("/run/systemd/system-generators/app", &generator);
-        node.write_script("/opt/app/setup", "#!/bin/sh\n");
-        for (name, text) in units {
-            node.write_file(&format!("{}/{name}.service", Init::UNITS), text);
-        }
-        node.sh("systemctl daemon-reload");
-    }
-    let file = configuration("", "");
-    let (group, _) = file.split_once("type =").unwrap();
-    n1.apply(&format!("{group}type = \"systemd:app\"\n")).ok();
-    eventually("the generated port", || n1.sh("ss -Hltn").contains(":8080"));
-    expect_drill(n1, DrillVerdict::Passed, "");
-    n2.write_script("/opt/app/setup", "#!/bin/sh\nexit 1\n");
-    expect_drill(n1, DrillVerdict::Failed, "it starts on n3");
-}

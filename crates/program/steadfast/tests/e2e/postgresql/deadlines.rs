@@ -95,7 +95,10 @@ fn clone_command_without_progress_is_ended_and_the_primary_is_copied() {
 #[ignore = "cargo xtask test --full"]
 fn rewind_keeps_the_log_of_the_failed_primary() {
     for_each_version(test_name!(), |shop| {
-        let (primary, _) = shop.start_database("settings = ['logging_collector = on']");
+        let (primary, replica) = shop.start_database("settings = ['logging_collector = on']");
+        for node in [primary, replica] {
+            run_as_postgres(node, &format!("echo key >{DATA_DIR}/read-only; chmod 400 {DATA_DIR}/read-only"));
+        }
         assert_eq!(shop.query("SELECT last_words"), None);
         let find_words = |dir: &str| primary.try_sh(&format!("grep -r last_words {dir}/log")).code == Some(0);
         eventually("the log entry", || find_words(DATA_DIR));
@@ -103,5 +106,6 @@ fn rewind_keeps_the_log_of_the_failed_primary() {
         power_on(primary);
         shop.wait_until_protected();
         assert!(find_words(&format!("{DATA_DIR}.diverged-wal-1")));
+        assert!(!kept_dirs(primary).contains("replaced"), "the former primary was cloned again");
     });
 }

@@ -95,6 +95,12 @@ fn locked_catalog_raises_an_alarm_and_denied_access_is_no_failure() {
         shop.wait_until_text_is_gone("does not complete");
         assert_eq!(shop.wait_until_protected().0.name(), primary.name());
         assert!(!primary.ok("events").contains("accepts no connections"));
+
+        // The SQLSTATE of this error is that of a denial.
+        let oid = shop.query("SELECT oid FROM pg_database WHERE datname = 'shop'").unwrap();
+        let replica = shop.wait_until_protected().1;
+        replica.sh(&format!("chown root {DATA_DIR}/base/{oid}/PG_VERSION"));
+        shop.wait_for_text("database shop accepts no connections");
     });
 }
 

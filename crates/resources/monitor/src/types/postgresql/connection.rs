@@ -44,7 +44,17 @@ pub(super) enum QueryError {
     Io(#[from] io::Error),
     /// The server's error, with its SQLSTATE.
     #[error("{message}")]
-    Server { code: String, message: String },
+    Server { code: String, message: String, origin: Origin },
+}
+
+/// The part of the server that has raised an error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The checks of a new session. The SQLSTATE of a missing privilege is also that of an unreadable file.
+    Admission,
+    /// A function, such as that of a login trigger.
+    Function,
+    Other,
 }
 
 impl QueryError {
@@ -58,12 +68,19 @@ impl QueryError {
 
     /// Whether the server works, but does not admit this role: its authentication, privileges or a login trigger fail.
     pub(super) fn is_denial(&self) -> bool {
-        matches!(self, Self::Server { code, .. } if ["28", "42", "P0"].iter().any(|class| code.starts_with(class)))
+        let Self::Server { code, origin, .. } = self else { return false };
+        let is_refused_session = *origin == Origin::Admission && matches!(code.as_str(), "42501" | "55000");
+        code.starts_with("28") || is_refused_session || *origin == Origin::Function
     }
 
-    /// Whether the server lacks a resource, such as a free connection.
+    /// Whether a timeout has ended the wait for a lock.
+    pub(super) fn is_lock_timeout(&self) -> bool {
+        matches!(self, Self::Server { code, .. } if code == "55P03" || code == "57014")
+    }
+
+    /// Whether the server lacks a resource, such as a free connection, or has lost a conflict.
     pub(super) fn is_overload(&self) -> bool {
-        matches!(self, Self::Server { code, .. } if code.starts_with("53"))
+        matches!(self, Self::Server { code, .. } if code.starts_with("53") || code.starts_with("40"))
     }
 }
 
@@ -168,7 +185,11 @@ impl Connection {
                 | Message::AuthenticationMd5Password(_)
                 | Message::AuthenticationSasl(_) => {
                     let message = "the server asks for a password".to_owned();
-                    return Err(QueryError::Server { code: "28000".to_owned(), message });
+                    return Err(QueryError::Server {
+                        code: "28000".to_owned(),
+                        message,
+                        origin: Origin::Admission,
+                    });
                 }
                 Message::ReadyForQuery(_) => return Ok(rows),
                 _ => {}
@@ -216,5 +237,11 @@ fn parse_error(body: &ErrorResponseBody) -> io::Result<QueryError> {
         let found = body.fields().find(|field| Ok(field.type_() == kind))?;
         Ok(found.map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned()).unwrap_or_default())
     };
-    Ok(QueryError::Server { code: field(b'C')?, message: field(b'M')? })
+    // The routine in the server's source, and the call stack of functions.
+    let origin = match (field(b'R')?.as_str(), field(b'W')?.is_empty()) {
+        ("CheckMyDatabase" | "InitPostgres", _) => Origin::Admission,
+        (_, false) => Origin::Function,
+        (_, true) => Origin::Other,
+    };
+    Ok(QueryError::Server { code: field(b'C')?, message: field(b'M')?, origin })
 }

@@ -116,6 +116,8 @@ impl Driver {
         if self.server.attributes.take_flag(CLONE_REQUEST_SUBJECT) {
             self.supervisor.request_clone();
         }
+        let of_primary = view.source().and_then(|primary| self.read_serving(&primary.name));
+        self.watches.probe.watch_primary(of_primary == Some(Serving::No));
         let interval = self.follow_instructions(&view).await?;
         self.announce_serving(self.supervisor.to_announcement());
         Ok(self.channel.wait_for_view(interval.unwrap_or_default()))
@@ -206,10 +208,7 @@ impl Driver {
 
     fn read_vitals(&self, view: &ReplicationView) -> Vitals {
         let (server, flush) = (&self.server, &self.watches.flush);
-        let peers = view.peers.iter().filter_map(|peer| {
-            let value = server.attributes.read_value(&peer.name, SERVING_ATTRIBUTE)?;
-            SERVING_VALUES.iter().find(|(_, text)| *text == value).map(|(serving, _)| (peer.id, *serving))
-        });
+        let peers = view.peers.iter().filter_map(|peer| Some((peer.id, self.read_serving(&peer.name)?)));
         Vitals {
             probe: self.watches.probe.current_result(),
             peers: peers.collect(),
@@ -219,6 +218,11 @@ impl Driver {
             has_new_parameters: self.upkeep.rollout.has_new_config(&server.spec),
             is_sluggish: !server.has_session() || flush.stall_duration() >= flush_watch::PROBE_INTERVAL,
         }
+    }
+
+    fn read_serving(&self, node: &str) -> Option<Serving> {
+        let value = self.server.attributes.read_value(node, SERVING_ATTRIBUTE)?;
+        SERVING_VALUES.iter().find(|(_, text)| *text == value).map(|(serving, _)| *serving)
     }
 
     fn announce_serving(&self, serving: Serving) {
@@ -267,7 +271,9 @@ impl Driver {
             Query::Position { known } => Observation::Position(standby::find_position(server, known).await?),
             Query::Source { offset } => Observation::Source(remote::ask_primary(server, view, offset).await),
             Query::ReplayBlocker => Observation::ReplayBlocker(replay::find_replay_blocker(server).await?),
-            Query::Primary => self.observe_primary(view).await?,
+            Query::Primary => Observation::Primary(
+                upkeep.primary.read_status(server, view, &watches.flush, &upkeep.logical_slots).await?,
+            ),
             Query::Upkeep(duty) => Observation::Upkeep(
                 upkeep.maintain_server(server, view, channel, &watches.probe, &duty).await,
             ),
@@ -301,14 +307,13 @@ impl Driver {
             Err(error) => error,
         };
         self.watches.flush.record_waiters(false);
-        match error.is_transient() {
-            true => ServerState::Refusing {
-                error: error.to_string(),
-                work: measure_recovery(&self.server.program),
-            },
-            false => ServerState::Inaccessible(failed(format!(
-                "the cluster cannot connect to the server: {error}"
-            ))),
+        let problem = failed(format!("the cluster cannot connect to the server: {error}"));
+        if error.is_transient() {
+            ServerState::Refusing { error: error.to_string(), work: measure_recovery(&self.server.program) }
+        } else if error.is_denial() || error.is_overload() || error.is_lock_timeout() {
+            ServerState::Inaccessible(problem)
+        } else {
+            ServerState::Broken(problem)
         }
     }
 
@@ -319,16 +324,6 @@ impl Driver {
             self.upkeep.logical_slots.remember_primary_slots(&self.server, view);
         }
         Ok(Observation::Standby(status))
-    }
-
-    async fn observe_primary(&mut self, view: &ReplicationView) -> Attempt<Observation> {
-        let (server, Upkeep { primary, logical_slots, rollout, .. }) = (&mut self.server, &mut self.upkeep);
-        let lineage =
-            primary.prepare_for_replicas(server, view, rollout.started.options.bypasses_archive).await?;
-        primary
-            .read_status(server, view, &self.watches.flush, logical_slots, lineage)
-            .await
-            .map(Observation::Primary)
     }
 
     async fn perform_action(&mut self, cx: &Context<'_>, action: &Action) -> Attempt<Effect> {

@@ -109,7 +109,7 @@ impl PhysicalSlots {
             let position = format!("'0/0'::pg_lsn + {}", replayed.min(*offset));
             // A slot that retains no WAL cannot be advanced.
             let sql = format!(
-                "SELECT pg_drop_replication_slot(slot_name) FROM {idle} AND {is_used} AND restart_lsn IS NULL; \
+                "SELECT pg_drop_replication_slot(slot_name) FROM {idle} AND {is_used} AND (restart_lsn IS NULL OR wal_status = 'lost'); \
                  SELECT pg_create_physical_replication_slot('{name}', {is_used}) \
                  WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{name}'); \
                  SELECT pg_replication_slot_advance(slot_name, {position}) FROM {idle} AND restart_lsn < {position}"

@@ -35,11 +35,10 @@ pub(super) struct Primary {
 
 impl Primary {
     /// Prepares the server for its replicas, unless that has been done.
-    pub(super) async fn prepare_for_replicas(
+    async fn prepare_for_replicas(
         &mut self,
         server: &mut Server,
         view: &ReplicationView,
-        has_bypassed_archive: bool,
     ) -> Attempt<Lineage> {
         if let Some(lineage) = &self.lineage {
             return Ok(lineage.clone());
@@ -54,11 +53,10 @@ impl Primary {
         // Writes must not depend on these. The upkeep repeats the first two, and reports a failure.
         drop(slots::ensure_replica_slots(server, view).await);
         drop(roles::ensure_replication_role(server, view).await);
-        if has_bypassed_archive {
-            // The archive may have the previous timeline's segment beyond the fork, which a standby would replay until it
-            // finds this timeline's.
-            drop(server.query_rows("SELECT pg_switch_wal()").await);
-        }
+        // A bypassed archive may have the previous timeline's segment beyond the fork, which a standby would replay until it
+        // finds this timeline's.
+        let sql = "SELECT pg_switch_wal() FROM pg_settings WHERE name = 'restore_command' AND source = 'command line'";
+        drop(server.query_rows(sql).await);
         Ok(self.lineage.insert(lineage).clone())
     }
 
@@ -68,8 +66,8 @@ impl Primary {
         view: &ReplicationView,
         flush: &FlushWatch,
         logical_slots: &LogicalSlots,
-        lineage: Lineage,
     ) -> Attempt<PrimaryStatus> {
+        let lineage = self.prepare_for_replicas(server, view).await?;
         let status = commits::read_status(server, view).await?;
         let is_pending = !flush.record_position(status.flushed) && status.inserted > status.flushed;
         flush.record_waiters(is_pending && server.poll_row(WAITERS_QUERY).await?.is_true(0));

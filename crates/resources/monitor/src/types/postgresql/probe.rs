@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// The databases without a good result that are probed in one round, in addition to one in rotation.
-const DOUBTFUL_PER_ROUND_MAX: usize = 8;
+const DOUBTFUL_PER_ROUND_MAX: usize = 25;
 /// How long a connection may take before it counts as blocked.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval for a database that denies access. The server logs each denial.
@@ -30,6 +30,8 @@ enum Verdict {
     Unknown,
     Passed,
     Denied,
+    /// A timeout of the server has ended the connection while it waited for a lock.
+    Locked,
     /// It has failed once. It may have been dropped, unless it `is_listed` again since.
     Suspect {
         is_listed: bool,
@@ -41,6 +43,7 @@ impl Verdict {
     fn with_result(&self, result: Result<(), QueryError>) -> Self {
         match (result, self) {
             (Ok(()), _) => Self::Passed,
+            (Err(error), _) if error.is_lock_timeout() => Self::Locked,
             (Err(error), Self::Passed) if error.is_transient() || error.is_overload() => Self::Passed,
             (Err(error), _) if error.is_transient() || error.is_overload() => Self::Unknown,
             (Err(error), _) if error.is_denial() => Self::Denied,
@@ -67,6 +70,7 @@ struct State {
     databases: BTreeMap<String, Database>,
     /// The database to which a connection is open, and since when.
     pending: Option<(String, Instant)>,
+    is_primary_failing: bool,
 }
 
 impl State {
@@ -96,12 +100,9 @@ impl State {
     }
 
     fn summarize_results(&self) -> Probe {
-        if let Some((name, _)) =
-            self.pending.as_ref().filter(|(_, since)| since.elapsed() >= CONNECTION_TIMEOUT)
-        {
-            return Probe::Blocked(format!(
-                "a new connection to database {name} does not complete; look for a lock in `pg_stat_activity`"
-            ));
+        let is_late = |(_, since): &&(String, Instant)| since.elapsed() >= CONNECTION_TIMEOUT;
+        if let Some((name, _)) = self.pending.as_ref().filter(is_late) {
+            return describe_blockage(name);
         }
         let failure = self.databases.iter().find_map(|(name, database)| match &database.verdict {
             Verdict::Failed(error) => Some(format!("database {name} accepts no connections: {error}")),
@@ -110,8 +111,28 @@ impl State {
         let verdicts = || self.databases.values().map(|database| &database.verdict);
         let has_passed = verdicts().any(|it| *it == Verdict::Passed)
             && verdicts().all(|it| matches!(it, Verdict::Passed | Verdict::Denied));
-        failure.map_or(if has_passed { Probe::Passed } else { Probe::Pending }, Probe::Failed)
+        let locked = self.databases.iter().find(|(_, database)| database.verdict == Verdict::Locked);
+        match (failure, locked) {
+            (Some(cause), _) => Probe::Failed(cause),
+            (None, Some((name, _))) => describe_blockage(name),
+            (None, None) if has_passed => Probe::Passed,
+            (None, None) => Probe::Pending,
+        }
     }
+
+    /// When the primary begins to fail, the cause may have been replicated since a database last passed here.
+    fn watch_primary(&mut self, is_failing: bool) {
+        if !std::mem::replace(&mut self.is_primary_failing, is_failing) && is_failing {
+            let passed = self.databases.values_mut().filter(|database| database.verdict == Verdict::Passed);
+            passed.for_each(|database| database.verdict = Verdict::Unknown);
+        }
+    }
+}
+
+fn describe_blockage(database: &str) -> Probe {
+    Probe::Blocked(format!(
+        "a new connection to database {database} does not complete; look for a lock in `pg_stat_activity`"
+    ))
 }
 
 /// The probe of one instance.
@@ -121,6 +142,11 @@ pub(super) struct ServiceProbe(Mutex<State>);
 impl ServiceProbe {
     pub(super) fn forget_results(&self) {
         *self.0.lock() = State::default();
+    }
+
+    /// On a standby.
+    pub(super) fn watch_primary(&self, is_failing: bool) {
+        self.0.lock().watch_primary(is_failing);
     }
 
     pub(super) fn current_result(&self) -> Probe {
@@ -133,7 +159,7 @@ impl ServiceProbe {
         let sql = format!(
             "SELECT datname, coalesce((SELECT rolname FROM pg_roles AS role WHERE rolname = '{REPLICATION_ROLE}' \
              AND rolcanlogin AND has_database_privilege(role.oid, db.oid, 'CONNECT')), session_user) FROM pg_database AS db \
-             WHERE datallowconn AND datconnlimit <> -2 AND (getdatabaseencoding() = 'UTF8' OR datname ~ '^[ -~]*$')"
+             WHERE datallowconn AND datconnlimit NOT IN (-2, 0) AND (getdatabaseencoding() = 'UTF8' OR datname ~ '^[ -~]*$')"
         );
         let rows = server.poll_rows(&sql).await?;
         let is_valid = |row: &&Row| !row.text_at(0).contains(char::REPLACEMENT_CHARACTER);
@@ -183,10 +209,16 @@ async fn connect_to_database(host: &Host, socket: PathBuf, name: &str, role: &st
 
 #[cfg(test)]
 mod tests {
+    use super::super::connection::Origin;
     use super::*;
 
     fn record(state: &mut State, name: &str, code: &str) -> Probe {
-        let error = QueryError::Server { code: code.to_owned(), message: "no locale".to_owned() };
+        let (code, origin) = match code.split_once(' ') {
+            Some((code, "admission")) => (code, Origin::Admission),
+            Some((code, _)) => (code, Origin::Function),
+            None => (code, Origin::Other),
+        };
+        let error = QueryError::Server { code: code.to_owned(), message: "no locale".to_owned(), origin };
         let database = state.databases.get_mut(name).unwrap();
         database.verdict = database.verdict.with_result(if code.is_empty() { Ok(()) } else { Err(error) });
         database.probed_at = Some(Instant::now());
@@ -214,12 +246,37 @@ mod tests {
     #[test]
     fn overload_and_denied_access_are_no_failure() {
         let mut state = State::default();
-        for code in ["", "53300", "53300", "57P03", "28000", "42501"] {
+        for code in ["", "53300", "53300", "57P03", "40001", "28000", "42501 admission", "23502 trigger"] {
             list(&mut state, &["postgres", "shop"]);
             record(&mut state, "postgres", "");
             assert_eq!(record(&mut state, "shop", code), Probe::Passed, "{code}");
         }
         assert_eq!(state.select_round().len(), 1);
+    }
+
+    #[test]
+    fn unreadable_file_is_a_failure_and_a_lock_timeout_is_not() {
+        let mut state = State::default();
+        let mut repeat = |code| {
+            let results = [(); 2].map(|()| {
+                list(&mut state, &["shop"]);
+                record(&mut state, "shop", code)
+            });
+            results[1].clone()
+        };
+        assert!(matches!(repeat("42501"), Probe::Failed(_)));
+        assert!(matches!(repeat("55P03"), Probe::Blocked(_)));
+    }
+
+    #[test]
+    fn standby_passes_again_once_its_primary_fails() {
+        let mut state = State::default();
+        list(&mut state, &["shop"]);
+        for expected in [Probe::Pending, Probe::Passed] {
+            record(&mut state, "shop", "");
+            state.watch_primary(true);
+            assert_eq!(state.summarize_results(), expected);
+        }
     }
 
     #[test]

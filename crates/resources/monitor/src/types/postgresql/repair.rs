@@ -6,11 +6,13 @@ use super::copy::Transfer;
 use super::host::{TOOL_TIMEOUT, run_tool};
 use super::remote::{ask_primary, tool_connection};
 use super::server::Server;
+use super::start_guard::OWNER_WRITE;
 use super::{data_dir, linked_dirs, timelines};
 use crate::types::record_channel::RecordChannel;
 use replica_supervision::Effect;
 use resource_api::replication::{ReplicationMessage, ReplicationView};
 use std::ops::Range;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::{fs, io};
 
@@ -44,6 +46,7 @@ pub(super) async fn rewind_data(
         return Ok(Effect::RewindPostponed);
     }
     host.with_data_dir(move |dir| keep_logs(dir, &log_dir, &kept)).await?;
+    host.with_data_dir(make_files_writable).await?;
     host.with_data_dir(|dir| data_dir::mark_rewinding(dir, true)).await?;
     copy.report.percent_done = Some(0);
     copy.run_program(server, job).await?;
@@ -67,6 +70,18 @@ fn keep_logs(dir: &Path, log_dir: &str, kept: &Path) -> io::Result<()> {
         }
         moved => moved,
     }
+}
+
+/// A rewind fails for a read-only file that the primary has too, such as a private key. Its dry run does not notice that.
+fn make_files_writable(dir: &Path) -> io::Result<()> {
+    let owner = dir.metadata()?.uid();
+    for path in optional_fs::list_dir(dir)? {
+        let file = path.symlink_metadata()?;
+        if file.is_file() && file.uid() == owner && file.permissions().readonly() {
+            fs::set_permissions(&path, fs::Permissions::from_mode(file.mode() | OWNER_WRITE))?;
+        }
+    }
+    Ok(())
 }
 
 /// Renames the data directory, so that the next step clones the primary.

@@ -75,7 +75,7 @@ fn scan_data_dir(dir: &Path) -> io::Result<Option<PathBuf>> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_servers = name.starts_with("pg_") || name == "base" || name == "global";
         match optional_fs::read_metadata(&path) {
-            // Neither program follows other links.
+            // A clone omits other links.
             _ if optional_fs::link_target(&path)?.is_some() => {}
             _ if is_unreadable(&path) => return Ok(Some(path)),
             Ok(Some(file)) if file.is_dir() && !is_servers => {

@@ -64,10 +64,11 @@ pub(super) enum Part {
 }
 
 impl Part {
-    /// The part that has caused a failed start with this log.
+    /// The part that may have caused a failed start with this log. The messages may be translated, or sent to syslog. The
+    /// fallback for the access rules changes nothing if the server has accepted the current ones before.
     pub(super) fn from_start_log(log: &str) -> Self {
-        let is_about_rules = |line: &str| line.contains("could not load") && line.contains(HBA_FILE);
-        if log.lines().any(is_about_rules) { Self::AccessRules } else { Self::Settings }
+        let is_suspect = log.contains(HBA_FILE) || log.contains("syslog");
+        if is_suspect { Self::AccessRules } else { Self::Settings }
     }
 }
 
@@ -235,7 +236,8 @@ impl Rollout {
             has_settings_of(&working) || (has_settings_of(&started) && self.rejection.is_some());
         // Earlier versions did not record the starts.
         let has_started = host.with_data_dir(|dir| dir.join(STARTED_CONFIG_FILE).try_exists()).await?;
-        let is_last_resort = is_exhausted && has_started && failure.0 == Part::Settings;
+        let has_other_rules = failure.0 == Part::AccessRules && next.with_rules_of(&working) != next;
+        let is_last_resort = is_exhausted && has_started && !has_other_rules;
         let earlier = if is_last_resort { &started } else { &working };
         Ok(self.reject_config(spec, [earlier, &working], failure, may_retry))
     }

@@ -14,7 +14,7 @@ use std::path::Path;
 const OPTIONS_FILE: &str = "postmaster.opts";
 /// The next version of that file. Backup tools omit files with this prefix.
 const TEMPORARY_FILE: &str = "pgsql_tmp.steadfast-opts";
-const OWNER_WRITE: u32 = 0o200;
+pub(super) const OWNER_WRITE: u32 = 0o200;
 
 /// Lets any program start the server. `standby.signal` must exist.
 pub(super) fn allow_start(dir: &Path) -> io::Result<()> {
