@@ -20,7 +20,7 @@ mod shutdown;
 mod stalls;
 mod storage;
 
-use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for, wait_for_within};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -32,6 +32,8 @@ const EXAMPLE: &str = include_str!("../../../../../examples/postgresql/cluster.t
 const DATA_DIR: &str = "/var/lib/postgresql/shop";
 /// Makes the client notice a lost server.
 const TIMEOUTS: &str = "tcp_user_timeout=3000 keepalives_idle=1 keepalives_interval=1";
+/// The time for `initdb`, the first promotion and a clone together.
+const FIRST_START_TIMEOUT: Duration = Duration::from_secs(180);
 /// The number of rows that the client writes before and after a fault.
 const ROWS_PER_PHASE: usize = 5;
 
@@ -124,6 +126,13 @@ impl Shop {
     }
 
     fn create_table(&self) {
+        let has_replica =
+            |status: Value| Self::instances_of(&status).any(|instance| instance["state"] == "streaming");
+        wait_for_within(FIRST_START_TIMEOUT, "the first replica", || {
+            std::thread::sleep(Duration::from_millis(200));
+            has_replica(self.group_status()).then_some(())
+        });
+
         self.wait_until_protected();
         let sql = "CREATE TABLE paid (token uuid DEFAULT gen_random_uuid())";
         self.query(sql).expect("the primary accepts writes");

@@ -44,7 +44,8 @@ fn physical_slot_of_another_program_follows_the_primary() {
             shop.assert_no_row_is_lost();
             let end = shop.query("SELECT pg_switch_wal()").unwrap();
             shop.assert_no_row_is_lost();
-            let receive = format!("pg_receivewal -D /srv/shared/wal -S barman --synchronous --no-loop --endpos {end}");
+            let receive =
+                format!("pg_receivewal -D /srv/shared/wal -S barman --synchronous --no-loop --endpos {end}");
             run_as_postgres(primary, &format!("timeout 60 {receive}"));
         };
         first.sh("install -d -o postgres /srv/shared/wal");

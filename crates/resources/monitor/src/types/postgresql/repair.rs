@@ -76,9 +76,9 @@ fn keep_logs(dir: &Path, log_dir: &str, kept: &Path) -> io::Result<()> {
 fn make_files_writable(dir: &Path) -> io::Result<()> {
     let owner = dir.metadata()?.uid();
     for path in optional_fs::list_dir(dir)? {
-        let file = path.symlink_metadata()?;
-        if file.is_file() && file.uid() == owner && file.permissions().readonly() {
-            fs::set_permissions(&path, fs::Permissions::from_mode(file.mode() | OWNER_WRITE))?;
+        let metadata = path.symlink_metadata()?;
+        if metadata.is_file() && metadata.uid() == owner && metadata.permissions().readonly() {
+            fs::set_permissions(&path, fs::Permissions::from_mode(metadata.mode() | OWNER_WRITE))?;
         }
     }
     Ok(())

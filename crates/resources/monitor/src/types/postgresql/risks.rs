@@ -78,7 +78,7 @@ fn scan_data_dir(dir: &Path) -> io::Result<Option<PathBuf>> {
             // A clone omits other links.
             _ if optional_fs::link_target(&path)?.is_some() => {}
             _ if is_unreadable(&path) => return Ok(Some(path)),
-            Ok(Some(file)) if file.is_dir() && !is_servers => {
+            Ok(Some(metadata)) if metadata.is_dir() && !is_servers => {
                 if let Some(inner) = optional_fs::list_dir(&path)?.into_iter().find(is_unreadable) {
                     return Ok(Some(inner));
                 }

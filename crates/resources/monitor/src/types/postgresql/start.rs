@@ -101,9 +101,9 @@ fn find_collector_dir(output: &str) -> Option<&str> {
 fn read_newest_log(log_dir: &Path) -> io::Result<Option<String>> {
     let mut files = Vec::new();
     for path in optional_fs::list_dir(log_dir)? {
-        let file = path.metadata()?;
-        if file.is_file() && file.len() > 0 {
-            files.push((file.modified()?, path));
+        let metadata = path.metadata()?;
+        if metadata.is_file() && metadata.len() > 0 {
+            files.push((metadata.modified()?, path));
         }
     }
     let Some((_, newest)) = files.into_iter().max() else { return Ok(None) };
