@@ -125,6 +125,7 @@ fn mouse_user_creates_group_visits_all_pages_and_follows_failures() {
         ("what-if", "what-if?if=node:n1=down", "If n1 is lost, nothing would stay down."),
         ("preview", "do?verb=drain&subject=n1", "Drain n1?"),
         ("text", "configuration/text", "Cluster configuration"),
+        ("adopt", "configuration/adopt", "Adopt a running service"),
         ("events", "events?group=web", "Events"),
     ] {
         browser.open(&format!("{address}{path}"));
