@@ -332,12 +332,28 @@ fn replica_that_needs_the_archive_returns_to_it_instead_of_replacing_its_data() 
     (replica.activity, replica.has_primary_log) = (Activity::Restoring, false);
     replica.view.record.in_sync = [OTHER].into();
     while replica.starts().len() < 2 {
+        assert!(replica.now.0 < Duration::from_secs(100), "no second start: {:?}", replica.actions);
         replica.run(1).unwrap();
     }
     replica.activity = Activity::Restoring;
     replica.run(100).unwrap();
     assert!(matches!(replica.starts()[..], [(10, true), (_, false)]), "{:?}", replica.actions);
     assert!(replica.problem().contains("check the WAL archive") && !replica.has_set_aside());
+}
+
+#[test]
+fn replica_that_lacks_wal_keeps_its_data_while_it_is_in_sync_or_in_maintenance_mode() {
+    for (is_in_sync, is_frozen, is_replaced) in
+        [(true, false, false), (false, true, false), (false, false, true)]
+    {
+        let mut replica = Instance::new(Role::Replica);
+        (replica.has_primary_log, replica.view.is_frozen) = (false, is_frozen);
+        if !is_in_sync {
+            replica.view.record.in_sync = [OTHER].into();
+        }
+        replica.run(100).unwrap();
+        assert_eq!(replica.has_set_aside(), is_replaced, "in sync: {is_in_sync}, frozen: {is_frozen}");
+    }
 }
 
 #[test]
