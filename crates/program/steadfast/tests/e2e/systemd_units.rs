@@ -146,3 +146,27 @@ fn needrestart_restarts_neither_the_daemon_nor_its_units() {
     let after = pids();
     assert!(before[..2] == after[..2] && before[2] != after[2], "{before:?} {after:?} {output}");
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn timer_is_degraded_from_a_failed_run_of_its_job_until_a_successful_one() {
+    let cluster = hosts!(1);
+    let n1 = cluster.node(1);
+    let Some(()) = cluster.form_under_systemd(&[n1]) else { return };
+    let job = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'test -e /run/repaired || exit 56'\n";
+    n1.write_file(&format!("{}/job.service", Init::UNITS), job);
+    n1.write_file(
+        &format!("{}/nightly.timer", Init::UNITS),
+        "[Timer]\nUnit=job.service\nOnActiveSec=1\nAccuracySec=1ms\n",
+    );
+    systemctl(n1, "daemon-reload");
+    let resource =
+        "name = 'schedule'\ntype = 'systemd:nightly.timer'\nexclusive = 'none'\nlooks_alive = '200ms'";
+    n1.apply(&format!("[cluster]\nname = '{NAME}'\n[[group]]\nname = 'job'\n[[group.resource]]\n{resource}"))
+        .ok();
+    let cause = "the last run of job.service failed: its main process exited with code 56";
+    n1.until("the alarm", |status| format!("{:?}", status.alarms).contains(cause));
+    n1.sh("touch /run/repaired; systemctl start job.service");
+    n1.until("the end of the alarm", |status| status.groups[0].degraded.is_none());
+    assert_eq!(n1.events_with_id(ResourceFailed::ENTRY.id).len(), 0);
+}

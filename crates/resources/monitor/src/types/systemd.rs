@@ -2,6 +2,7 @@
 //!
 //! * [`mod@unit`] validates unit names and maps unit states to resource states.
 //! * [`bus`] is the client for systemd's private socket, which works without a message bus.
+//! * [`degradation`] finds the problems of a unit that runs.
 //! * [`journal`] reads the output of a unit that has failed.
 //! * [`service`] turns verbs into jobs and waits for their completion. [`watch`] follows its unit.
 //! * [`shutdown_order`] keeps systemd from stopping a unit before the cluster has moved it.
@@ -14,6 +15,7 @@
 //! Processes that a unit is configured to leave behind (`KillMode=process`) are not killed.
 
 mod bus;
+mod degradation;
 mod journal;
 mod permission;
 mod service;

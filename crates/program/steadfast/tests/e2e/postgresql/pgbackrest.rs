@@ -145,3 +145,19 @@ fn group_is_restored_to_a_point_in_time_after_a_switchover() {
     pgbackrest(first, "--type=full backup");
     shop.write_during(|| first.power_off());
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn scheduled_backup_that_fails_raises_an_alarm_until_one_succeeds() {
+    let Some(shop) = form(test_name!()) else { return };
+    let _repository = set_up_backups(&shop);
+    let (primary, _) = shop.wait_until_protected();
+    let alarms = || format!("{:?}", primary.status().alarms);
+    eventually("the alarms of the missing stanza to end", || primary.status().alarms.is_empty());
+    primary.sh("chmod 0 /srv/backup/backup; rm /srv/backup/done");
+    systemctl(primary, "restart shop-backup.timer");
+    eventually("the alarm", || alarms().contains("the last run of shop-backup.service failed"));
+    primary.sh("chmod 750 /srv/backup/backup");
+    eventually("the next backup", || primary.try_sh("test -e /srv/backup/done").code == Some(0));
+    eventually("the alarm to end", || primary.status().alarms.is_empty());
+}

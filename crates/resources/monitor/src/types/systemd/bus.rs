@@ -30,6 +30,8 @@ use tokio::sync::{mpsc, oneshot};
 pub(super) use wire::Arg;
 use wire::Value;
 
+pub(super) const UNIT: &str = "org.freedesktop.systemd1.Unit";
+pub(super) const SERVICE: &str = "org.freedesktop.systemd1.Service";
 const MANAGER: &str = "/org/freedesktop/systemd1";
 const INTERFACE: &str = "org.freedesktop.systemd1.Manager";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
@@ -281,6 +283,30 @@ impl Connection {
         let args = [Arg::Text(interface), Arg::Text(property)];
         let value = self.call(path, PROPERTIES, "Get", &args).await?.pop();
         value.and_then(T::from).ok_or_else(|| BusError::UnexpectedResponse(property.to_owned()))
+    }
+
+    /// Reads a property that only some unit types have. Returns the default value if systemd rejects the request.
+    pub(super) async fn optional_property<T: Property + Default>(
+        &self,
+        path: &str,
+        interface: &str,
+        property: &str,
+    ) -> Result<T, BusError> {
+        match self.get_property(path, interface, property).await {
+            Err(BusError::Refused(..)) => Ok(T::default()),
+            result => result,
+        }
+    }
+
+    /// Adds the result of its last run to the state of the unit at `path`, unless it runs.
+    pub(super) async fn read_result(&self, path: &str, state: &mut UnitState) -> Result<(), BusError> {
+        if !state.is_running() {
+            // Target units have neither property.
+            let interface = super::unit::type_interface(&state.unit);
+            state.result = self.optional_property(path, &interface, "Result").await?;
+            state.status = self.optional_property(path, &interface, "ExecMainStatus").await?;
+        }
+        Ok(())
     }
 
     /// Reads the state of a unit and its pending job. Separate reads could straddle the end of the job.

@@ -7,7 +7,8 @@
 //!
 //! A lost connection implies nothing about the unit. A call reconnects until its deadline, and a watch resumes.
 
-use super::bus::{Arg, Bus, BusError, Connection, Signal};
+use super::bus::{Arg, Bus, BusError, Connection, SERVICE, Signal, UNIT};
+use super::degradation;
 use super::journal::{wait_for_output, with_unit_output};
 use super::permission::StartPermission;
 use super::shutdown_order;
@@ -22,9 +23,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-
-const UNIT: &str = "org.freedesktop.systemd1.Unit";
-const SERVICE: &str = "org.freedesktop.systemd1.Service";
 
 /// A re-executed systemd responds again within tens of milliseconds.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
@@ -47,8 +45,8 @@ pub(super) struct Service {
     permission: Option<StartPermission>,
     /// Whether the installation of the drop-in has been completed or attempted.
     is_required: AtomicBool,
-    /// The problem, if the unit was a wrapper when it was last probed, started or checked thoroughly.
-    wrapper_problem: Mutex<Option<String>>,
+    /// The degradation that was found when the running unit was last examined.
+    problem: Mutex<Option<String>>,
 }
 
 /// Returns the arguments of a job. The mode `replace` cancels any conflicting job.
@@ -67,7 +65,7 @@ impl Service {
             cached_state: cached,
             permission,
             is_required,
-            wrapper_problem: Mutex::default(),
+            problem: Mutex::default(),
         }
     }
 
@@ -198,12 +196,7 @@ impl Service {
     async fn read_state(&self, watch: &UnitWatch) -> Result<UnitState, UnitError> {
         let state = async {
             let mut state = watch.connection.unit_state(&self.unit).await?;
-            if !state.is_running() {
-                // Target units have neither property.
-                let interface = unit::type_interface(&self.unit);
-                state.result = watch.optional_property(&interface, "Result").await?;
-                state.status = watch.optional_property(&interface, "ExecMainStatus").await?;
-            }
+            watch.connection.read_result(&watch.path, &mut state).await?;
             Ok(state)
         };
         state.await.map_err(|error| self.classify_error(error))
@@ -227,25 +220,15 @@ impl Service {
             Verb::Online => outcome.is_success(),
             _ => matches!(outcome.verdict, CallVerdict::Running { .. }),
         };
-        if is_running && verb != Verb::LooksAlive {
-            let problem = self.find_wrapper_problem().await?;
-            *self.wrapper_problem.lock() = problem;
+        if is_running && (verb != Verb::LooksAlive || degradation::starts_job(&self.unit)) {
+            let (watch, previous) = (self.watch_unit().await?, self.problem.lock().clone());
+            let problem = degradation::find_problem(&watch, previous).await;
+            *self.problem.lock() = problem.map_err(|error| self.classify_error(error))?;
         }
-        Ok(match self.wrapper_problem.lock().as_deref().filter(|_| is_running) {
+        Ok(match self.problem.lock().as_deref().filter(|_| is_running) {
             Some(problem) => outcome.with_degradation(problem),
             None => outcome,
         })
-    }
-
-    /// The state of a wrapper says nothing about its servers, and they start at boot on every node.
-    async fn find_wrapper_problem(&self) -> Result<Option<String>, UnitError> {
-        let (watch, to_error) = (self.watch_unit().await?, |error| self.classify_error(error));
-        let kind: String = watch.optional_property(SERVICE, "Type").await.map_err(to_error)?;
-        if kind != "oneshot" {
-            return Ok(None);
-        }
-        let parts: Vec<String> = watch.optional_property(UNIT, "ConsistsOf").await.map_err(to_error)?;
-        Ok(unit::describe_wrapper(&watch.id, &parts))
     }
 
     /// Runs the verb, and reconnects whenever the connection is lost.
@@ -314,7 +297,7 @@ impl Service {
                 return Ok(Outcome::failed(Failure::Arguments, why));
             }
         }
-        if let Some(text) = self.find_wrapper_problem().await? {
+        if let Some(text) = degradation::find_wrapper_problem(&watch).await.map_err(to_error)? {
             return Ok(Outcome { text, ..Outcome::done() });
         }
         let file: String =

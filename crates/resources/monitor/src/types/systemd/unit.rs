@@ -121,16 +121,22 @@ impl UnitState {
 
     /// Describes the state, with the command that shows the unit's log.
     pub(super) fn describe(&self) -> String {
-        let Self { unit, active, sub, result, status, .. } = self;
-        let why = match result.as_str() {
-            "" | "success" => String::new(),
-            // A command such as `ExecStartPre=` has failed.
-            "exit-code" if *status == 0 => ": one of its commands failed".to_owned(),
-            "exit-code" => format!(": its main process exited with code {status}"),
-            "signal" | "core-dump" => format!(": its main process was killed by signal {status}"),
-            result => format!(": {result}"),
-        };
+        let Self { unit, active, sub, .. } = self;
+        let why = self.describe_failure().map_or_else(String::new, |cause| format!(": {cause}"));
         format!("{unit} is {active} ({sub}){why}{}", self.advice())
+    }
+
+    /// The cause for which the last run has failed, if it has.
+    pub(super) fn describe_failure(&self) -> Option<String> {
+        let status = self.status;
+        Some(match self.result.as_str() {
+            "" | "success" => return None,
+            // A command such as `ExecStartPre=` has failed.
+            "exit-code" if status == 0 => "one of its commands failed".to_owned(),
+            "exit-code" => format!("its main process exited with code {status}"),
+            "signal" | "core-dump" => format!("its main process was killed by signal {status}"),
+            result => result.to_owned(),
+        })
     }
 
     /// The end of [`Self::describe`].

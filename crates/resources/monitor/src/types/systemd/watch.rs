@@ -19,16 +19,13 @@ pub(super) enum UnitError {
 }
 
 impl UnitWatch {
-    /// Reads a property that only some unit types have. Returns the default value if systemd rejects the request.
+    /// Reads a property of the unit; see [`Connection::optional_property`].
     pub(super) async fn optional_property<T: Property + Default>(
         &self,
         interface: &str,
         property: &str,
     ) -> Result<T, BusError> {
-        match self.connection.get_property(&self.path, interface, property).await {
-            Err(BusError::Refused(..)) => Ok(T::default()),
-            result => result,
-        }
+        self.connection.optional_property(&self.path, interface, property).await
     }
 
     pub(super) async fn next_signal(&mut self) -> Result<Signal, UnitError> {
