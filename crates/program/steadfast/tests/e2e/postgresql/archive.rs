@@ -178,3 +178,24 @@ fn restored_backup_stops_at_its_target_and_needs_consent() {
         assert_restore_has_all_rows(shop, primary);
     });
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn primary_that_crashes_before_it_marks_a_segment_archives_that_after_its_next_promotion() {
+    for_each_version(test_name!(), |shop| {
+        let archive = start_archiving(shop, true);
+        let (primary, replica) = shop.wait_until_protected();
+        replica.power_off();
+        shop.wait_until_stale(replica);
+        archive_all_rows(shop, primary);
+        primary.sh("touch /archive/failing");
+        complete_segment(shop);
+        primary.power_off();
+        primary.host().start().unwrap();
+        archive.attach(primary.host(), "/archive").unwrap();
+        primary.sh(&format!("rm {DATA_DIR}/pg_wal/archive_status/*.ready /archive/failing"));
+        primary.start();
+        archive_all_rows(shop, primary);
+        assert_restore_has_all_rows(shop, primary);
+    });
+}

@@ -145,16 +145,20 @@ pub(super) async fn maintain_archive(
         let known = Progress::read(dir)?;
         let archived = known.and_then(|known| common_offset(&own_lineage, known.position)).max(announced);
         let is_inheriting = known.is_none_or(|known| known.archiver != Some(me));
-        if let Some(offset) = archived.filter(|_| is_inheriting) {
-            archive_files::inherit_segments(dir, &own_lineage, offset, segment_bytes)?;
-        }
+        let has_new_marks = match archived {
+            Some(offset) if is_inheriting => {
+                archive_files::inherit_segments(dir, &own_lineage, offset, segment_bytes).map(|()| true)?
+            }
+            Some(offset) => archive_files::mark_own_segments(dir, &own_lineage, offset, segment_bytes)?,
+            None => is_inheriting,
+        };
         let waiting = archive_files::settle_marks(dir, announced.unwrap_or(0), segment_bytes)?;
         let offset = waiting.unwrap_or(flushed - flushed % segment_bytes);
         Progress { position: LogPosition { timeline: own_lineage.timeline, offset }, archiver: Some(me) }
             .save(dir)?;
-        Ok((waiting, is_inheriting))
+        Ok((waiting, has_new_marks))
     };
-    let (waiting, has_inherited) = server.host.with_data_dir(update).await?;
+    let (waiting, has_new_marks) = server.host.with_data_dir(update).await?;
     let offset = waiting.unwrap_or(flushed - flushed % segment_bytes);
     state.needed_from = offset;
     if is_shared {
@@ -165,7 +169,7 @@ pub(super) async fn maintain_archive(
     if !settings.is_enabled {
         return Ok(());
     }
-    if advance_check(&server.host, state, &settings, lineage) || has_inherited {
+    if advance_check(&server.host, state, &settings, lineage) || has_new_marks {
         // The archiver would notice the new marks only after a minute.
         server.reload_server();
     }

@@ -125,6 +125,21 @@ pub(super) fn inherit_segments(
     mark_ready(dir, &present)
 }
 
+/// Makes a primary that is promoted again archive the segments from `offset` on that it has completed, but that a crash has
+/// left without a mark. It has recovered as a standby, which marks nothing. Returns whether there were any.
+pub(super) fn mark_own_segments(
+    dir: &Path,
+    lineage: &Lineage,
+    offset: u64,
+    segment_bytes: u64,
+) -> io::Result<bool> {
+    let is_unmarked =
+        |name: &String| optional_fs::may_exist(dir.join("pg_wal").join(name)) && !has_mark(dir, name);
+    let unmarked: Vec<String> =
+        inherited_segments(lineage, offset, segment_bytes).filter(is_unmarked).collect();
+    mark_ready(dir, &unmarked).map(|()| !unmarked.is_empty())
+}
+
 /// A sibling of the data directory, which raises an alarm until an administrator removes it.
 pub(super) fn gap_file(dir: &Path) -> PathBuf {
     dir.with_added_extension("archive-gap")
@@ -161,6 +176,21 @@ mod tests {
         assert_eq!(fs::read_to_string(gap_file(&dir)).unwrap(), "000000020000000000000002\n");
         assert_eq!(settle_marks(&dir, 4 * SEGMENT + 100, SEGMENT).unwrap(), Some(4 * SEGMENT));
         assert_eq!(ready(), [name(5, 4), name(5, 5)]);
+    }
+
+    #[test]
+    fn primary_that_is_promoted_again_archives_its_unmarked_segments() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        fs::create_dir_all(dir.join("pg_wal/archive_status")).unwrap();
+        let names = [(5, 4), (5, 5), (5, 6), (7, 6)]
+            .map(|(timeline, at)| segment_name(timeline, at * SEGMENT, SEGMENT));
+        names.iter().for_each(|name| fs::write(dir.join("pg_wal").join(name), "").unwrap());
+        fs::write(mark_path(dir, &names[0], "done"), "").unwrap();
+        for has_marked in [true, false] {
+            assert_eq!(mark_own_segments(dir, &lineage(), 3 * SEGMENT, SEGMENT).unwrap(), has_marked);
+            assert_eq!(names.each_ref().map(|name| is_ready(dir, name)), [false, true, false, false]);
+        }
     }
 
     #[test]
