@@ -220,7 +220,8 @@ impl<'lab> Cluster<'lab> {
         self.start_daemon(member)
     }
 
-    fn start_daemon(&self, member: HostId) -> Result<(), Error> {
+    /// Starts the daemon of a member that has just been powered on.
+    pub(crate) fn start_daemon(&self, member: HostId) -> Result<(), Error> {
         self.data_disks[member.index()].mount(self, member)?;
         self.systemctl(member, "start --no-block").map(drop).context(format!("start the daemon on {member}"))
     }
@@ -320,8 +321,13 @@ impl<'lab> Cluster<'lab> {
             };
             let status = self.steadfast(member, "status --json");
             let history = self.steadfast(member, "history --json --limit 1000");
+            let dirs = if self.consumers.is_some() {
+                "/run/steadfast /var/lib/postgresql"
+            } else {
+                "/run/steadfast"
+            };
             let resources =
-                self.shell(member, "find /run/steadfast -type f -path '*/log/*' -exec tail -vn +1 {} +");
+                self.shell(member, &format!("find {dirs} -type f -path '*/log/*' -exec tail -vn +1 {{}} +"));
             for (suffix, text) in [
                 ("log", log),
                 ("status.json", status),

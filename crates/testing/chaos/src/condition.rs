@@ -21,6 +21,8 @@ pub(crate) enum Condition<H> {
     ReadOnlyDisk(H),
     /// A typo in a file of the service, which only a start notices.
     BrokenService(H),
+    /// `archive_command` and `restore_command` block on all nodes.
+    HungArchive,
     Drain(H),
     Maintenance(Scope),
     Edit(Edit),
@@ -107,7 +109,7 @@ impl<H: Copy> Condition<H> {
         )
     }
 
-    /// The hosts that the condition impairs. Administrative states impair none.
+    /// The hosts that the condition impairs. Administrative states and the archive impair none.
     pub(crate) fn impaired_hosts(&self) -> Vec<H> {
         match *self {
             Self::PowerLoss(host)
@@ -119,7 +121,7 @@ impl<H: Copy> Condition<H> {
             | Self::FullDisk(host)
             | Self::ReadOnlyDisk(host) => vec![host],
             Self::Partition(partition) => [partition.host].into_iter().chain(partition.peer).collect(),
-            Self::Drain(_) | Self::Maintenance(_) | Self::Edit(_) => Vec::new(),
+            Self::HungArchive | Self::Drain(_) | Self::Maintenance(_) | Self::Edit(_) => Vec::new(),
         }
     }
 }
@@ -138,6 +140,7 @@ impl<H: fmt::Display> fmt::Display for Condition<H> {
             Self::FullDisk(host) => write!(f, "full disk on {host}"),
             Self::ReadOnlyDisk(host) => write!(f, "read-only disk on {host}"),
             Self::BrokenService(host) => write!(f, "typo in the service on {host}"),
+            Self::HungArchive => f.write_str("hang of the WAL archive"),
             Self::Drain(host) => write!(f, "drain of {host}"),
             Self::Maintenance(Scope::Cluster) => f.write_str("maintenance of the cluster"),
             Self::Maintenance(Scope::Group) => f.write_str("maintenance of the group"),

@@ -11,6 +11,7 @@ mod condition;
 mod configuration;
 mod consumers;
 mod data_disk;
+mod database_fault;
 mod error;
 mod names;
 mod oracle;
@@ -36,6 +37,7 @@ use clap::Parser;
 
 use crate::error::{Context as _, Error};
 use crate::programs::Programs;
+use crate::schedule::Faults;
 use crate::storage::Storage;
 use crate::timeline::Timeline;
 use crate::topology::{Gate, Topology};
@@ -107,6 +109,15 @@ impl Args {
         self.topology.unwrap_or(default)
     }
 
+    /// The faults of a database need its consumers, and those need a directory that all hosts share.
+    fn faults(&self) -> Faults {
+        if self.workload.name == "postgresql" && !self.own_kernels {
+            Faults::WithDatabase
+        } else {
+            Faults::General
+        }
+    }
+
     fn replay_command(&self, seed: u64, steps: u32) -> String {
         let (workload, topology) = (self.workload.name, self.topology());
         let program = self.program.as_ref().map(|path| format!(" --program {}", path.display()));
@@ -133,7 +144,7 @@ fn main() -> ExitCode {
     let seed = args.seed.unwrap_or_else(|| now.subsec_nanos().into());
     println!("{}", args.replay_command(seed, args.steps));
     if args.dry_run {
-        for step in schedule::generate(seed, args.steps) {
+        for step in schedule::generate(seed, args.steps, args.faults()) {
             println!("step {}: {:?}", step.number, step.action);
         }
         return ExitCode::SUCCESS;
@@ -176,11 +187,11 @@ fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
         lab::Lab::boot_own_kernels(&lab.hosts()[topology::STORAGE_HOST.index()..])?;
     }
     let mut cluster = cluster::Cluster::install(&lab, args.topology(), args.gate, args.workload, &programs)?;
-    if args.workload.name == "postgresql" && !args.own_kernels {
+    if args.faults() == Faults::WithDatabase {
         cluster.consumers = Some(consumers::Consumers::install(&cluster, args.postgresql.as_deref())?);
     }
     drop(programs);
-    let steps = schedule::generate(seed, args.steps);
+    let steps = schedule::generate(seed, args.steps, args.faults());
     let result = run::execute(&cluster, &steps, &timeline, last_step);
     cluster.save_logs(&logs);
     result

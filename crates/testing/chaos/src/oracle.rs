@@ -29,6 +29,10 @@ pub(crate) enum Violation {
     HiddenOutage(String),
     #[error("needless interruption: {0}")]
     NeedlessInterruption(String),
+    #[error("forbidden login: {0}")]
+    ForbiddenLogin(String),
+    #[error("wrong reaction: {0}")]
+    WrongReaction(String),
     #[error("not recovered: {0}")]
     NotRecovered(String),
 }

@@ -27,6 +27,11 @@ impl Postgresql {
     }
 }
 
+/// Opens a session as `user`, and closes it.
+pub(crate) fn log_in(address: Ipv4Addr, user: &str) -> io::Result<()> {
+    Client::new(address, TIMEOUTS).log_in(user)
+}
+
 impl Service for Postgresql {
     fn write(&self, address: Ipv4Addr, id: u64) -> io::Result<Instance> {
         let mut writer =

@@ -1,13 +1,15 @@
 //! Executes a schedule, and feeds the oracles while it waits.
 //!
-//! `actions`, `assumptions`, `files`, `renames` and `stalls` carry out the steps; `checks`, `outages` and `consumers` wait
-//! for the required reaction. Nothing here repairs the cluster: the end of a condition removes its cause and nothing else. The exception is
-//! a node that has paused itself.
+//! `actions`, `assumptions`, `database_faults`, `files`, `renames` and `stalls` carry out the steps; `checks`, `outages` and
+//! `consumers` wait for the required reaction. Nothing here repairs the cluster: the end of a condition removes its cause
+//! and nothing else. The exceptions are a node that has paused itself, and a command that the alarm about a database fault
+//! names.
 
 mod actions;
 mod assumptions;
 mod checks;
 mod consumers;
+mod database_faults;
 mod drills;
 mod files;
 mod outages;
@@ -23,6 +25,7 @@ use lab::{Network, Referee};
 use crate::client::{Acknowledgement, Client, OUTAGE_THRESHOLD};
 use crate::cluster::Cluster;
 use crate::condition::{Condition, Process};
+use crate::consumers::AccessRules;
 use crate::error::{Context as _, Error};
 use crate::oracle::alarms::AlarmOracle;
 use crate::oracle::owners;
@@ -61,6 +64,7 @@ struct Run<'a> {
     /// Administrative states that have ended, but whose undo the cluster has not acknowledged yet.
     pending_undo: Vec<Condition<HostId>>,
     renames: renames::Renames,
+    access_rules: AccessRules,
     stalled: BTreeMap<(Process, HostId), stalls::Stalled>,
     /// The processes, by ID, whose stall ended while their host was frozen.
     resume_after_thaw: Vec<(HostId, u32)>,
@@ -146,6 +150,7 @@ impl<'a> Run<'a> {
             active: BTreeMap::new(),
             pending_undo: Vec::new(),
             renames: renames::Renames::default(),
+            access_rules: AccessRules::Original,
             stalled: BTreeMap::new(),
             resume_after_thaw: Vec::new(),
             undetectable: Vec::new(),
@@ -173,7 +178,7 @@ impl<'a> Run<'a> {
         self.publish_first_files()?;
         self.await_healthy_cluster()?;
         self.cluster.consumers.as_ref().map(|consumers| consumers.start(self.cluster)).transpose()?;
-        self.check_subscriber()?;
+        self.check_consumers()?;
         for step in steps {
             *last_step = step.number;
             // The fault of this step then hits a change that was acknowledged a moment ago.
@@ -209,6 +214,7 @@ impl<'a> Run<'a> {
             std::thread::sleep(TICK_INTERVAL);
             if self.timeline.now() >= self.statuses_polled + STATUS_INTERVAL {
                 self.poll_statuses()?;
+                self.check_rejected_user()?;
                 self.retry_undo()?;
                 self.resume_after_watchdog_resets();
             }

@@ -10,6 +10,7 @@ use test_support::Rng;
 use lab::{Network, Protocol};
 
 use crate::condition::{Condition, Direction, Edit, Partition, Process, Scope};
+use crate::database_fault::DatabaseFault;
 use crate::names::Rename;
 use crate::topology::{HostId, MEMBERS};
 
@@ -24,6 +25,17 @@ const STALLS_MS: [u64; 4] = [700, 2_000, 2_000, 4_000];
 
 /// The share of steps, in percent, with [`Step::settle`].
 const SETTLE_PERCENT: u64 = 65;
+
+/// The probability, in percent, of a fault of the database while no condition is active. 100 steps then have about ten.
+const DATABASE_PERCENT: u64 = 30;
+
+/// The faults that a schedule draws from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Faults {
+    General,
+    /// Also those of a PostgreSQL database and its archive.
+    WithDatabase,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -72,6 +84,8 @@ pub(crate) enum Action {
     /// Rotates the keys of the cluster in the background, where the next faults hit it.
     RotateKeys,
     Break(BrokenAssumption),
+    /// Occurs only while no condition is active.
+    BreakDatabase(DatabaseFault),
 }
 
 /// A fault in something that a green status assumes.
@@ -98,12 +112,24 @@ pub(crate) struct Step {
 }
 
 /// The first `count` steps for `seed`. Conditions may still be active after the last one.
-pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
+pub(crate) fn generate(seed: u64, count: u32, faults: Faults) -> Vec<Step> {
     let mut random = Random(Rng(seed));
     let mut active: Vec<(u32, Condition<Role>)> = Vec::new();
     let mut renames = 0_u32;
+    let mut unused_database_faults = Vec::new();
+    let mut follow_up = None;
     let step = |number| {
-        let action = if random.0.percent(END_PERCENT[active.len()]) {
+        let is_follow_up = follow_up.is_some();
+        let action = if let Some(action) = follow_up.take() {
+            action
+        } else if faults == Faults::WithDatabase && active.is_empty() && random.0.percent(DATABASE_PERCENT) {
+            if unused_database_faults.is_empty() {
+                unused_database_faults = list_database_faults();
+            }
+            let action;
+            (action, follow_up) = unused_database_faults.remove(random.0.index(unused_database_faults.len()));
+            action
+        } else if random.0.percent(END_PERCENT[active.len()]) {
             Action::End(active.remove(random.0.index(active.len())).0)
         } else {
             loop {
@@ -122,9 +148,21 @@ pub(crate) fn generate(seed: u64, count: u32) -> Vec<Step> {
             _ => {}
         }
         let pause = Duration::from_millis(random.pick(&PAUSES_MS));
-        Step { number, action, pause, settle: random.0.percent(SETTLE_PERCENT) }
+        let settle = random.0.percent(SETTLE_PERCENT);
+        match action {
+            // Such a step ends with a recovery.
+            Action::BreakDatabase(_) => Step { number, action, pause: Duration::ZERO, settle: false },
+            _ => Step { number, action, pause, settle: settle || is_follow_up },
+        }
     };
     (1..=count).map(step).collect()
+}
+
+/// Each fault of the database, with the step that must follow it. None is repeated before all have occurred.
+fn list_database_faults() -> Vec<(Action, Option<Action>)> {
+    let promotions = [Action::MoveGroup(Role::Standby), Action::Begin(Condition::PowerLoss(Role::Owner))];
+    let hangs = promotions.map(|promotion| (Action::Begin(Condition::HungArchive), Some(promotion)));
+    DatabaseFault::ALL.map(|fault| (Action::BreakDatabase(fault), None)).into_iter().chain(hangs).collect()
 }
 
 /// Whether ending one of the two conditions could end the other too.
@@ -239,15 +277,39 @@ mod tests {
 
     #[test]
     fn seed_determines_steps_regardless_of_count() {
-        assert_eq!(generate(1, 40), generate(1, 100)[..40]);
-        assert_ne!(generate(1, 40), generate(2, 40));
+        for faults in [Faults::General, Faults::WithDatabase] {
+            assert_eq!(generate(1, 40, faults), generate(1, 100, faults)[..40]);
+            assert_ne!(generate(1, 40, faults), generate(2, 40, faults));
+        }
+    }
+
+    fn count_database_faults(steps: &[Step]) -> usize {
+        let occurs = |(first, next): &(Action, Option<Action>)| {
+            steps.windows(2).any(|it| it[0].action == *first && next.is_none_or(|next| it[1].action == next))
+        };
+        list_database_faults().into_iter().filter(occurs).count()
+    }
+
+    #[test]
+    fn usual_run_has_most_database_faults_and_other_workloads_have_none() {
+        let count = |seed, steps, faults| count_database_faults(&generate(seed, steps, faults));
+        let total = list_database_faults().len();
+        let runs_with_most =
+            (0..100).filter(|&seed| count(seed, 100, Faults::WithDatabase) > total / 2).count();
+        assert!(runs_with_most >= 85, "{runs_with_most}");
+        assert_eq!(count(0, 1_000, Faults::WithDatabase), total);
+        assert_eq!(count(0, 1_000, Faults::General), 0);
     }
 
     #[test]
     fn conditions_overlap_up_to_a_limit_and_end_once() {
-        for seed in 0..50 {
+        for (seed, faults) in (0..50).flat_map(|seed| [(seed, Faults::General), (seed, Faults::WithDatabase)])
+        {
             let (mut active, mut most) = (BTreeSet::new(), 0);
-            for step in generate(seed, 200) {
+            for step in generate(seed, 300, faults) {
+                if matches!(step.action, Action::BreakDatabase(_) | Action::Begin(Condition::HungArchive)) {
+                    assert!(active.is_empty(), "seed {seed}: {step:?}");
+                }
                 match step.action {
                     Action::Begin(_) | Action::TestForecast(_) => assert!(active.insert(step.number)),
                     Action::End(number) => assert!(active.remove(&number), "seed {seed}: {step:?}"),
@@ -261,7 +323,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_step_occurs() {
-        let steps = format!("{:?}", generate(0, 3_000));
+        let steps = format!("{:?}", generate(0, 3_000, Faults::General));
         let kinds = "KillService KillDaemon RestartDaemon Reboot MoveGroup Replace TestForecast PowerLoss HostFrozen \
                      Inbound Outbound Both Tcp Udp CarrierLoss FullDisk Drain Maintenance(Cluster) \
                      Maintenance(Group) MissingDisk FailingProcess ExtraProcess ExtraGroup ReadOnlyDisk Rename(Group) \

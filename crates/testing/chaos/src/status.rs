@@ -7,6 +7,7 @@ use std::fmt;
 use serde::Deserialize;
 
 use crate::names;
+use crate::topology::HostId;
 
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Status {
@@ -126,6 +127,11 @@ impl Status {
         self.groups.iter().flat_map(|group| &group.replication)
     }
 
+    /// `None` if the node is down and outside the in-sync set.
+    pub(crate) fn instance_on(&self, node: HostId) -> Option<&ReplicaStatus> {
+        self.replicas().find(|instance| instance.node == node.to_string())
+    }
+
     /// Whether the responding node is a member that has quorum.
     pub(crate) fn is_quorate(&self) -> bool {
         self.quorum.has && self.membership.phase == "member"
@@ -149,6 +155,12 @@ impl GroupStatus {
             (None, Some(if_lost)) => if_lost.after_ms.is_none().then_some(&if_lost.reason),
             (None, None) => None,
         }
+    }
+}
+
+impl ReplicaStatus {
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.state == "streaming"
     }
 }
 

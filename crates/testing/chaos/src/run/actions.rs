@@ -11,6 +11,7 @@ use super::Run;
 use crate::cluster::CommandError;
 use crate::condition::{Condition, Direction, Edit, Partition, Process, Scope};
 use crate::configuration::Configuration;
+use crate::consumers::Consumers;
 use crate::error::Error;
 use crate::oracle::writes::may_erase;
 use crate::schedule::{Action, Role, Step};
@@ -46,11 +47,10 @@ impl Run<'_> {
                 return self.end(condition);
             }
             Action::Begin(condition) => {
-                let Some(condition) = self.resolve_condition(condition) else {
-                    return skip("no running member has its target");
+                return match self.resolve_condition(condition) {
+                    Some(condition) => self.perform_beginning(step, condition),
+                    None => skip("no running member has its target"),
                 };
-                announce(format!("begin the {condition}"));
-                return self.watch_if_harmless(step, condition, |run| run.begin(step.number, condition));
             }
             Action::BriefStall(process, role, time) => return self.stall_briefly(step, process, role, time),
             Action::Publish(role, is_broken) => return self.publish_files(step, role, is_broken),
@@ -60,6 +60,7 @@ impl Run<'_> {
                 return Ok(());
             }
             Action::Break(fault) => return self.break_assumption(step, fault),
+            Action::BreakDatabase(fault) => return self.inject_database_fault(step.number, fault),
             Action::Rename(rename) => return self.rename(step, Some(rename)),
             Action::RollBackRename => return self.rename(step, None),
             Action::TestForecast(role) => {
@@ -79,6 +80,15 @@ impl Run<'_> {
             return skip(&format!("{host} cannot be replaced safely now"));
         }
         self.perform_on(host, step, announce)
+    }
+
+    fn perform_beginning(&mut self, step: &Step, condition: Condition<HostId>) -> Result<(), Error> {
+        if condition == Condition::HungArchive {
+            // The next step must find a replica to promote.
+            self.require_healthy_cluster()?;
+        }
+        self.timeline.print(format_args!("step {}: begin the {condition}", step.number));
+        self.watch_if_harmless(step, condition, |run| run.begin(step.number, condition))
     }
 
     /// Runs `begin`. In a healthy cluster, a fault in something that the service does not need must not interrupt it.
@@ -113,10 +123,9 @@ impl Run<'_> {
             | Action::Publish(..)
             | Action::RotateKeys
             | Action::Break(_)
+            | Action::BreakDatabase(_)
             | Action::Rename(_)
-            | Action::RollBackRename => {
-                unreachable!("`perform` handles these steps")
-            }
+            | Action::RollBackRename => unreachable!("`perform` handles these steps"),
             Action::TestForecast(_) => self.test_forecast(step.number, host)?,
             Action::KillService => {
                 announce(format!("kill the service on {host}"));
@@ -174,6 +183,7 @@ impl Run<'_> {
             }
             Condition::BrokenService(node) => self.break_service(node)?,
             Condition::SmallMtu(host) => self.reduce_mtu(host)?,
+            Condition::HungArchive => self.block_archive()?,
             Condition::Drain(node) => self.report(self.administer(&format!("node drain {node} --no-wait"))),
             Condition::Maintenance(scope) => self.report(self.set_maintenance(scope, "on")),
             Condition::Edit(edit) => {
@@ -202,6 +212,7 @@ impl Run<'_> {
             }
             Condition::CarrierLoss(host, _) if !cluster.host(host).is_up() => {}
             Condition::CarrierLoss(host, network) => cluster.lab.link_up(cluster.host(host), network)?,
+            Condition::HungArchive => Consumers::unblock_archive(cluster)?,
             Condition::FullDisk(_)
             | Condition::ReadOnlyDisk(_)
             | Condition::BrokenService(_)
@@ -273,7 +284,11 @@ impl Run<'_> {
         let (names, gate, has_plugin) = (self.renames.names, self.cluster.gate, self.cluster.has_plugin);
         let text =
             Configuration { edits: edits.collect(), names, gate, has_plugin }.text(self.cluster.workload)?;
-        Ok(self.cluster.consumers.iter().fold(text, |text, consumers| consumers.adapt_configuration(&text)))
+        Ok(self
+            .cluster
+            .consumers
+            .iter()
+            .fold(text, |text, consumers| consumers.adapt_configuration(&text, self.access_rules)))
     }
 
     pub(super) fn apply_text(&mut self, node: HostId, text: &str) -> Result<String, CommandError> {
@@ -439,6 +454,7 @@ impl Run<'_> {
             }
             Condition::Drain(role) => Condition::Drain(self.resolve(role, self.cluster.topology.nodes())?),
             Condition::Maintenance(scope) => Condition::Maintenance(scope),
+            Condition::HungArchive => Condition::HungArchive,
             Condition::Edit(edit) => Condition::Edit(edit),
             Condition::Partition(Partition { host, peer, direction, protocol }) => {
                 let host = running(host)?;

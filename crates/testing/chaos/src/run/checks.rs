@@ -76,10 +76,10 @@ impl Run<'_> {
             && copies.is_none_or(|copies| self.episode.requires_data(&in_force, &copies))
     }
 
-    /// Waits for the cluster, and then for its subscriber. No condition may be active.
+    /// Waits for the cluster, and then for its consumers. No condition may be active.
     pub(super) fn await_recovery(&mut self) -> Result<(), Error> {
         self.await_healthy_cluster()?;
-        self.check_subscriber()
+        self.check_consumers()
     }
 
     /// Waits until the cluster is fully healthy and has every acknowledged write.
@@ -114,7 +114,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn find_problem(&self) -> Option<String> {
+    pub(super) fn find_problem(&self) -> Option<String> {
         let undo = self.pending_undo.first().map(|condition| format!("the {condition} cannot be undone"));
         let rename = self.renames.unacknowledged.as_ref().map(|_| "the rename is not accepted".to_owned());
         let outage = || (!self.is_served_since(self.last_action)).then(|| "the service is down".to_owned());

@@ -1,16 +1,19 @@
-//! Checks the logical subscriber after each recovery, and the backup at the end.
+//! Checks the physical slot and the logical subscriber after each recovery, and the backup at the end.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Run;
-use crate::consumers::{Consumers, Server};
-use crate::error::Error;
+use crate::consumers::{Consumers, PHYSICAL_SLOT, Server};
+use crate::error::{Context as _, Error};
 use crate::oracle::{Violation, writes};
 
 /// The time for a subscriber to catch up, for a slot to be copied, and for the archiver.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(90);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The copies of a physical slot advance by whole segments.
+const WAL_SEGMENT_BYTES: u64 = 16 << 20;
 
 impl Run<'_> {
     fn acknowledged_records(&self) -> BTreeSet<u64> {
@@ -18,19 +21,56 @@ impl Run<'_> {
     }
 
     /// Repeats `check` after each poll of the statuses until it succeeds. Returns its last error at the timeout.
-    fn await_success(
+    pub(super) fn await_success<T>(
         &mut self,
         timeout: Duration,
-        check: impl Fn(&Self) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let (deadline, mut examined) = (self.timeline.now() + timeout, Duration::ZERO);
-        self.wait_until(|run| {
-            if std::mem::replace(&mut examined, run.statuses_polled) == run.statuses_polled {
-                return Ok(false);
+        check: impl Fn(&Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let deadline = self.timeline.now() + timeout;
+        loop {
+            let examined = self.statuses_polled;
+            match check(self) {
+                Err(_) if examined < deadline => self.wait_until(|run| Ok(run.statuses_polled > examined))?,
+                result => return result,
             }
-            check(run)
-                .map(|()| true)
-                .or_else(|error| if examined < deadline { Ok(false) } else { Err(error) })
+        }
+    }
+
+    /// The cluster has recovered.
+    pub(super) fn check_consumers(&mut self) -> Result<(), Error> {
+        self.check_physical_slot()?;
+        self.check_subscriber()
+    }
+
+    /// The primary must have the slot, and every copy must release the WAL that the original releases.
+    fn check_physical_slot(&mut self) -> Result<(), Error> {
+        let cluster = self.cluster;
+        let Some(consumers) = &cluster.consumers else { return Ok(()) };
+        let slot =
+            format!("pg_replication_slots WHERE slot_name = '{PHYSICAL_SLOT}' AND wal_status <> 'lost'");
+        let advance = "pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn())";
+        let offset = consumers.query(
+            cluster,
+            Server::Primary,
+            &format!("SELECT ({advance}).end_lsn - '0/0' FROM {slot}"),
+        )?;
+        if offset.is_empty() {
+            let text = format!("the physical slot {PHYSICAL_SLOT} has not followed the primary");
+            return Err(Violation::WrongReaction(text).into());
+        }
+        let offset: u64 = offset.parse().context("parse the position of the physical slot")?;
+        let segment_start = offset - offset % WAL_SEGMENT_BYTES;
+        let sql = format!("SELECT restart_lsn - '0/0' >= {segment_start} FROM {slot}");
+        self.await_success(CATCH_UP_TIMEOUT, |_| {
+            cluster.topology.nodes().iter().try_for_each(|&node| {
+                let problem = match consumers.query(cluster, Server::Instance(node), &sql)?.as_str() {
+                    "t" => return Ok(()),
+                    "" => "is missing",
+                    _ => "retains WAL that the original has released",
+                };
+                Err(Violation::NotRecovered(format!("the copy of the physical slot on {node} {problem}"))
+                    .into())
+            })
         })
     }
 
