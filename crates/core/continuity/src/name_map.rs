@@ -148,7 +148,9 @@ impl NameMap {
         let awaited = policy.start_after.iter_mut().flat_map(AnyOf::names_mut);
         let targets = awaited.chain(&mut policy.runs_with).chain(&mut policy.never_with);
         let names = targets.map(|target| &mut target.group).chain(&mut policy.prefer_after);
-        for name in names.chain(&mut group.anti_affinity).chain([&mut group.name]) {
+        for name in
+            names.chain(&mut policy.reads_from).chain(&mut group.anti_affinity).chain([&mut group.name])
+        {
             *name = self.map_group(name);
         }
     }

@@ -18,6 +18,7 @@ pub(crate) mod member_addresses;
 mod migration;
 mod nfs;
 mod order;
+mod readers;
 mod resource_policy;
 mod rules;
 mod together;
@@ -75,6 +76,7 @@ fn check_groups(
     order::check(groups, &links, findings);
     together::check(groups, nodes, &links, findings);
     clones::check(groups, &links, findings);
+    readers::check(groups, &links.reads_from, findings);
     load_balancer_probes::check(groups, findings);
     drbd::check(groups, findings);
     files::check(groups, findings);

@@ -94,6 +94,21 @@ fn clone_command_requires_protocol_4() {
 }
 
 #[test]
+fn reads_from_requires_protocol_5() {
+    let text = concat!(
+        include_str!("../../../../examples/postgresql/cluster.toml"),
+        include_str!("../../../../examples/postgresql/read-address.toml")
+    );
+    let parsed = parse(text).expect("a valid example");
+    assert_eq!((&parsed.warnings[..], &declaration::check_protocol(&parsed, 5)[..]), (&[][..], &[][..]));
+    let found = declaration::check_protocol(&parsed, 4);
+    assert!(
+        found.len() == 1 && found[0].message.starts_with("`reads_from` requires protocol 5"),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn volume_group_requires_protocol_3() {
     let text = include_str!("cases/refused_a_shared_volume_group.toml");
     let first_group = text.split("[[group]]\nname = \"web\"").next().expect("the text has a beginning");

@@ -34,17 +34,14 @@ fn find_resource<'s>(group: Option<&'s GroupSpec>, name: &ResourceName) -> Optio
     group?.resources.iter().find(|resource| resource.name == *name)
 }
 
-/// The groups that `group` starts after or runs with.
-fn prerequisites(group: &GroupSpec) -> impl Iterator<Item = &GroupName> {
-    let after = group.policy.start_after.iter().flat_map(|any| any.names());
-    after.chain(&group.policy.runs_with).map(|target| &target.group)
-}
-
 /// Returns `groups` together with all groups that depend on them, directly or transitively.
 fn with_dependents(spec: &ClusterSpec, mut groups: BTreeSet<GroupName>) -> BTreeSet<GroupName> {
     let mut dependents: BTreeMap<&GroupName, Vec<&GroupName>> = BTreeMap::new();
     for group in &spec.groups {
-        prerequisites(group).for_each(|needed| dependents.entry(needed).or_default().push(&group.name));
+        group
+            .policy
+            .prerequisites()
+            .for_each(|needed| dependents.entry(needed).or_default().push(&group.name));
     }
     let mut pending: Vec<GroupName> = groups.iter().cloned().collect();
     while let Some(name) = pending.pop() {
@@ -63,7 +60,7 @@ pub fn find_candidates(before: &ClusterSpec, after: &ClusterSpec) -> Vec<Candida
     };
     let mut candidates = Vec::new();
     for group in after.groups.iter().filter(|group| before.group(&group.name) != Some(*group)) {
-        let other_groups = prerequisites(group).filter_map(|name| after.group(name));
+        let other_groups = group.policy.prerequisites().filter_map(|name| after.group(name));
         let is_other_group_changed = other_groups
             .into_iter()
             .any(|other| other.resources.iter().any(|new| is_new_prerequisite(&other.name, new)));

@@ -96,8 +96,12 @@ pub fn forecast(inputs: Inputs<'_>) -> Forecast {
     let terms = terms::add_terms(state, &mut baseline.view, Owners::Current);
     let mut losses = losses::node_losses(state, &baseline, &terms);
     let design = Design::new(state, view);
+    let awaiting_promotion = state.groups_awaiting_promotion();
     let of_group = |group: &GroupSpec| {
-        let health = health::evaluate_health(group, state, view, &baseline, &design);
+        let health = match health::evaluate_health(group, state, view, &baseline, &design) {
+            Health::Down(_) if awaiting_promotion.contains(&group.name) => Health::Stopped,
+            health => health,
+        };
         let losses = losses.remove(&group.name).unwrap_or_default();
         let fatal = losses.iter().filter(|loss| loss.is_fatal).count();
         let is_lost = || were_protected.contains(&group.name) || fatal > design.fatal_loss_count(&group.name);

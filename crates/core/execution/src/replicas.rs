@@ -3,11 +3,13 @@
 //! The planner knows only promotion scores. An instance with a veto gets none, so plans, hypotheses and the forecast
 //! all respect the record.
 
+mod reads;
+
 use crate::order::{InstanceReport, Reports};
 use crate::overview::node_name;
 use model::catalogue::Feature;
 use model::desired::{GroupSpec, ReplicaTracking};
-use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState};
+use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState, SourceState};
 use model::{NodeId, NodeName};
 use planner::{GroupView, State};
 use replication::eligibility::{Candidate, Veto, check_candidate, rank_stale_replicas};
@@ -80,13 +82,17 @@ impl<'a> ReplicatedGroup<'a> {
         let has_primary =
             view.instances.iter().any(|instance| instance.primary && instance.is_running(self.spec));
         let delays_move = self.candidates.iter().any(|own| own.report.is_some_and(|it| it.delays_move));
+        let has_readers = self.spec.resources.iter().any(|it| it.kind.has(Feature::Postgresql));
         let mut reports = Vec::new();
         for instance in &mut view.instances {
             let id = self.state.node_named(&instance.node).map(|(id, _)| id);
-            let Some(own) = self.candidates.iter().find(|own| Some(own.node) == id && own.is_expected) else {
+            let Some(own) = self.candidates.iter().find(|own| Some(own.node) == id) else { continue };
+            let obstacle =
+                reads::find_read_obstacle(&self.record, own.node, own.report).filter(|_| has_readers);
+            view.replication.read_obstacles.extend(obstacle.map(|it| (instance.node.clone(), it)));
+            if !own.is_expected {
                 continue;
-            };
-            if self.tracking == ReplicaTracking::BuiltIn {
+            } else if self.tracking == ReplicaTracking::BuiltIn {
                 instance.promotion = Some(self.score_candidate(own, &instance.node));
             }
             // The state of an instance changes during its promotion, which the cluster database checks itself.
@@ -110,7 +116,10 @@ impl<'a> ReplicatedGroup<'a> {
             reports.extend(own.report.map(|report| (instance.node.clone(), report)));
         }
         self.describe_primary(view, &reports);
-        view.replication.problems = describe_problems(&reports, has_primary);
+        view.replication.problems = describe_problems(&reports, has_primary || self.follows_source());
+        if self.follows_source() {
+            self.describe_standby(&mut view.replication.problems, &reports);
+        }
         view.replication.replay_secs = reports
             .iter()
             .filter_map(|(node, report)| Some((node.clone(), estimate_replay_secs(report)?)))
@@ -118,6 +127,18 @@ impl<'a> ReplicatedGroup<'a> {
         if self.spec.promotes_stale() && self.record.identity.is_some() {
             let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
             view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
+        }
+    }
+
+    /// A group that follows an outside primary has no problem only while all its instances are seen to stream.
+    fn describe_standby(&self, problems: &mut Vec<String>, reports: &[(NodeName, &ReplicationReport)]) {
+        let silent = self.candidates.iter().filter(|own| own.is_expected && own.report.is_none());
+        problems
+            .extend(silent.map(|own| format!("the replica on {} is starting", self.display_name(own.node))));
+        if let Some((node, _)) = reports.iter().find(|(_, own)| own.source == Some(SourceState::Stopped)) {
+            let command = format!("`steadfast group promote {} --on {node}`", self.spec.name);
+            problems
+                .insert(0, format!("the outside primary is stopped; start it, or take over with {command}"));
         }
     }
 
@@ -179,7 +200,7 @@ impl<'a> ReplicatedGroup<'a> {
     }
 
     fn follows_source(&self) -> bool {
-        self.record.identity.is_none() && self.spec.has_outside_source()
+        self.state.follows_source(self.spec)
     }
 
     fn display_name(&self, node: NodeId) -> String {

@@ -112,11 +112,16 @@ impl Recorder {
         self.recorded_losses.retain(|(instance, _)| !here.up.contains(&instance.node));
         let configured = here.state.spec.groups.iter().map(|spec| &spec.name);
         let groups: BTreeSet<GroupName> = store.group_names().chain(configured).cloned().collect();
+        // These accept no writes until an administrator promotes them, which is no outage.
+        let mut standbys = here.state.groups_awaiting_promotion();
+        let configured = here.state.spec.groups.iter();
+        standbys.extend(configured.filter(|spec| here.state.follows_source(spec)).map(|spec| &spec.name));
         for group in &groups {
             for (at, fact) in self.missing_facts(store, group, here) {
                 store.add_own(Some(group), at, fact);
             }
-            record_desired_state(store, group, here);
+            let online = !is_wanted_offline(here.state, group) && !standbys.contains(group);
+            record_desired_state(store, group, online, here);
         }
         store.enforce_limits(here.now);
         self.is_waiting
@@ -267,11 +272,10 @@ fn has_recorded_failure(store: &Store, group: &GroupName, me: &NodeName) -> bool
     nodes.any(|node| node == me)
 }
 
-fn record_desired_state(store: &mut Store, group: &GroupName, here: &Situation<'_>) {
+fn record_desired_state(store: &mut Store, group: &GroupName, online: bool, here: &Situation<'_>) {
     if !(here.records_losses && here.has_quorum) {
         return;
     }
-    let online = !is_wanted_offline(here.state, group);
     // The cluster never starts these groups, so their history begins when they are found running.
     let is_passive =
         here.state.spec.group(group).is_some_and(|spec| spec.resources.is_empty() || spec.policy.unmanaged);

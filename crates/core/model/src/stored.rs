@@ -51,6 +51,7 @@ mod reservation;
 mod rollout;
 mod rotation;
 mod secret;
+mod standby;
 mod state;
 mod storage;
 mod version;

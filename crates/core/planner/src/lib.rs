@@ -49,8 +49,8 @@ pub use migration::Migration;
 pub use plan::{Action, Plan, Step};
 pub use report::{GroupReport, NodeEvaluation, Outcome, PlaceReport, Report};
 pub use view::{
-    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, ReplicaFacts, State,
-    Takeover, View,
+    Degree, Failure, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, Now, ReadObstacle,
+    ReplicaFacts, State, Takeover, View,
 };
 
 use model::GroupName;

@@ -19,6 +19,7 @@ mod criteria;
 mod order;
 mod pass;
 mod primaries;
+mod readers;
 mod readiness;
 mod search;
 mod single;

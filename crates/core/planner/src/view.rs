@@ -276,6 +276,21 @@ pub struct ReplicaFacts {
     /// The reason why the primary on each of these nodes has refused its demotion, as a clause.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub demotion_obstacles: BTreeMap<NodeName, String>,
+    /// The instances that are neither a working primary nor a current replica. Only `reads_from` uses this.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub read_obstacles: BTreeMap<NodeName, ReadObstacle>,
+}
+
+/// The reason why an instance is no good choice for a group that reads from it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReadObstacle {
+    /// It has not reported the state of its data.
+    Unknown,
+    /// It has every acknowledged write, but does not stream, or reports a problem.
+    Impaired,
+    /// It may lack acknowledged writes, or accepts no connections.
+    Unusable,
 }
 
 impl ReplicaFacts {
@@ -288,6 +303,7 @@ impl ReplicaFacts {
         replay_secs: BTreeMap::new(),
         diskless_primary: None,
         demotion_obstacles: BTreeMap::new(),
+        read_obstacles: BTreeMap::new(),
     };
 
     /// A clause about the primary that has refused its demotion, if there is one.
@@ -407,6 +423,6 @@ pub struct Failure {
 
 #[cfg(test)]
 crate::golden::formats!(
-    "view": View, Now, NodeView, NodeAvailability, NotReady, Degree, GroupView, ReplicaFacts, InstanceView,
+    "view": View, Now, NodeView, NodeAvailability, NotReady, Degree, GroupView, ReplicaFacts, ReadObstacle, InstanceView,
     Takeover, State, Failure,
 );

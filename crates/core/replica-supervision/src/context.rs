@@ -35,6 +35,8 @@ pub struct Settings {
     pub service_timeout: Duration,
     /// The group follows a primary outside the cluster, because it has had none of its own yet.
     pub has_outside_source: bool,
+    /// The parameter `source` is set, whether or not it still has an effect.
+    pub has_source_parameter: bool,
     /// The connection to the primary that a standby can follow now.
     pub upstream: Option<Upstream>,
 }
@@ -83,6 +85,11 @@ impl Context<'_> {
         self.view.record.in_sync.contains(&self.view.me)
     }
 
+    /// Whether a new clone has a primary to copy, inside or outside the cluster.
+    pub(crate) fn has_clone_source(&self) -> bool {
+        self.view.source().is_some() || self.settings.has_outside_source
+    }
+
     /// Data is replaced only from a running primary, and only outside the in-sync set (rules 6 and 8).
     pub(crate) fn may_replace_data(&self) -> bool {
         self.view.source().is_some() && !self.is_member() && !self.view.is_frozen
@@ -100,13 +107,13 @@ impl Context<'_> {
     /// Adds the remedy for damaged data to a problem, if there is a primary to clone.
     pub(crate) fn with_clone_remedy(&self, problem: String) -> String {
         let Settings { group, node, .. } = self.settings;
-        match self.view.source() {
-            Some(_) => {
+        match self.has_clone_source() {
+            true => {
                 format!(
                     "{problem}; if its data is damaged, run `steadfast group reclone {group} --on {node}`"
                 )
             }
-            None => problem,
+            false => problem,
         }
     }
 }

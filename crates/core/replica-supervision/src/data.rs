@@ -51,7 +51,7 @@ impl Data {
         facts: &Facts,
         is_stopped: bool,
     ) -> Decision<Replacement> {
-        self.replacement.take_if(|_| cx.view.source().is_none() || cx.view.is_frozen);
+        self.replacement.take_if(|_| !cx.has_clone_source() || cx.view.is_frozen);
         let Some(reason) = self.replacement.clone() else { return Ok(Replacement::None) };
         if cx.now < self.replacement_due {
             return Ok(Replacement::None);

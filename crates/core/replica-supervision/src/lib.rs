@@ -27,6 +27,7 @@ mod promotion;
 mod query;
 mod recovery;
 mod service;
+mod source;
 mod standby;
 mod state;
 mod supervisor;
@@ -42,4 +43,5 @@ pub use query::{
     PrimaryStatus, Process, Query, ReplayBlocker, Restore, ServerState, SourceFacts, StandbyDuty,
     StandbyStatus, Startup, Stream,
 };
+pub use source::SourceSighting;
 pub use supervisor::Supervisor;

@@ -1,6 +1,7 @@
 //! The questions of the supervisor, and the answers of its driver. An answer is valid for one step.
 
 use crate::context::Upstream;
+use crate::source::SourceSighting;
 use model::NodeId;
 use model::stored::{DataIdentity, Lineage, LogPosition};
 use resource_api::Outcome;
@@ -284,8 +285,8 @@ pub struct Findings {
     pub has_other_access_rules: bool,
     /// A standby runs with higher limits than its primary needs by now.
     pub has_needless_limits: bool,
-    /// The outside primary has shut down cleanly, and the standby has all its writes.
-    pub is_source_stopped: bool,
+    /// The state of the outside servers, if the standby does not stream from one.
+    pub source: Option<SourceSighting>,
     pub logical_slots: Vec<String>,
     pub restart: Option<PendingRestart>,
 }

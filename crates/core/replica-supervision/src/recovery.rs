@@ -28,6 +28,8 @@ pub(crate) struct Recovery {
     examined_at: Option<Moment>,
     sleep: Progress,
     work: Progress,
+    /// The position at those examinations.
+    reached: Progress,
     is_waiting_for_log: bool,
     /// Whether the data is a backup that is not consistent yet; `None` until that has been read.
     is_backup: Option<bool>,
@@ -42,6 +44,7 @@ impl Recovery {
             examined_at: None,
             sleep: Progress::default(),
             work: Progress::default(),
+            reached: Progress::default(),
             is_waiting_for_log: false,
             is_backup: None,
             promotable_end: None,
@@ -93,7 +96,7 @@ impl Recovery {
         if standby.link != Link::Detached {
             let is_stuck = self.is_waiting_for_log && !startup.has_receiver;
             standby.problem.take_if(|_| !is_stuck);
-            return if is_stuck { self.examine_follower(cx, facts, standby, launch) } else { Ok(()) };
+            return if is_stuck { self.examine_follower(cx, facts, standby, launch, data) } else { Ok(()) };
         }
         // A member of the in-sync set has received the whole log.
         if !cx.is_member() && (markers.is_rewound || self.require_is_backup(facts)?) {
@@ -121,6 +124,7 @@ impl Recovery {
         facts: &Facts,
         standby: &mut Standby,
         launch: &mut Launch,
+        data: &Data,
     ) -> Decision {
         let examined_at = *self.examined_at.get_or_insert(cx.now);
         if cx.now.since(examined_at) < STREAMING_TIMEOUT || cx.view.source().is_none() {
@@ -129,10 +133,11 @@ impl Recovery {
         let offset = require_fact(&facts.control, Query::Control)?.reached.offset;
         let answer = require_fact(&facts.source, Query::Source { offset })?;
         self.examined_at = Some(cx.now);
-        standby.problem = answer.as_ref().err().map(|error| error.text.clone());
+        self.reached.record_counter(cx.now, Some(offset));
+
         match answer {
             Ok(primary) if !primary.has_log && cx.may_replace_data() => launch.handle_missing_log(cx, facts),
-            _ => Ok(()),
+            _ => standby.judge_disconnection(cx, facts, data, answer, self.reached.stall_duration(cx.now)),
         }
     }
 

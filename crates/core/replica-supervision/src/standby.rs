@@ -2,13 +2,15 @@
 
 use crate::action::{Action, Urgency};
 use crate::context::{Context, Upstream};
-use crate::data::Data;
+use crate::data::{Data, replace_data};
 use crate::decision::{Decision, require_fact, take_action};
 use crate::launch::Launch;
 use crate::progress::Progress;
-use crate::query::{Activity, Facts, Query, ReplayBlocker, StandbyDuty, StandbyStatus};
+use crate::query::{Activity, Facts, Query, ReplayBlocker, SourceFacts, StandbyDuty, StandbyStatus};
+use crate::source::{SourceSighting, SourceWatch};
 use model::stored::{LogPosition, ReplicationReport, ReplicationState};
 use model::{HumanDuration, Moment};
+use resource_api::Outcome;
 use std::time::Duration;
 
 /// How long the replay position must stall if it is behind the received log, which can end within a record. It is more
@@ -18,7 +20,7 @@ const REPLAY_IDLE_TIMEOUT: Duration = Duration::from_millis(1_200);
 pub(crate) const STREAMING_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long replay may be paused before that is reported.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a conflict with a query. By default, the server cancels the query after 30 s.
+/// The same for a conflict with a query, or for an unknown cause. By default, the server cancels the query after 30 s.
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(35);
 /// The same for a wait for the archive that cannot be bypassed.
 const ARCHIVE_ALARM_DELAY: Duration = Duration::from_secs(30);
@@ -56,9 +58,10 @@ pub(crate) struct Standby {
     pub(crate) problem: Option<String>,
     /// It stalls only while the server waits for the archive.
     pub(crate) archive_wait: Progress,
-    /// The outside primary has shut down cleanly. Never set while it streams.
-    pub(crate) is_source_stopped: bool,
+    pub(crate) source: SourceWatch,
     replayed: Progress,
+    /// The replay position while the standby streams, and has received more.
+    backlog: Progress,
     /// The end of the primary's log when the standby first streamed from it.
     catch_up_offset: Option<u64>,
 }
@@ -79,6 +82,9 @@ impl Standby {
     pub(crate) fn record_status(&mut self, cx: &Context<'_>, status: &StandbyStatus) {
         let StandbyStatus { replayed, received, .. } = *status;
         self.replayed.record_counter(cx.now, Some(replayed));
+        self.backlog
+            .record_counter(cx.now, (status.stream.is_some() && received > replayed).then_some(replayed));
+        self.source.record_status(cx.now, status.stream.is_some(), received.max(replayed));
         self.archive_wait
             .record_counter(cx.now, (status.activity == Activity::Restoring).then_some(replayed));
         let Some((stream, upstream)) = status.stream.zip(self.link.upstream().cloned()) else {
@@ -90,7 +96,10 @@ impl Standby {
         let has_caught_up = self.catch_up_offset.is_some_and(|offset| received.max(replayed) >= offset);
         self.is_verified |= has_caught_up && cx.view.source().is_some();
         self.problem = None;
-        self.is_source_stopped = false;
+    }
+
+    pub(crate) fn record_sighting(&mut self, now: Moment, sighting: SourceSighting) {
+        self.source.record_sighting(now, sighting, self.replayed.counter().unwrap_or(0));
     }
 
     pub(crate) fn leave_former_primary(&self, cx: &Context<'_>) -> Decision {
@@ -161,6 +170,9 @@ impl Standby {
             Some(ReplayBlocker::Query) if stalled >= CONFLICT_TIMEOUT => {
                 "blocked by a query; end it, or lower `max_standby_streaming_delay`"
             }
+            None if self.backlog.stall_duration(cx.now) >= CONFLICT_TIMEOUT => {
+                "making no progress; check the disk and the server's startup process there"
+            }
             Some(ReplayBlocker::Query) | None => return Ok(None),
         };
         Ok(Some(format!("a takeover would be slow, because replay is {cause}")))
@@ -172,6 +184,7 @@ impl Standby {
         cx: &Context<'_>,
         facts: &Facts,
         launch: &mut Launch,
+        data: &Data,
     ) -> Decision {
         let (Link::Connecting(_, since), Some(offset)) = (&self.link, self.replayed.counter()) else {
             return Ok(());
@@ -183,10 +196,32 @@ impl Standby {
         let may_get_log = self.archive_wait.counter().is_some();
         match require_fact(&facts.source, Query::Source { offset })? {
             Ok(primary) if !primary.has_log && !may_get_log && cx.may_replace_data() => {
-                return launch.handle_missing_log(cx, facts);
+                launch.handle_missing_log(cx, facts)
             }
-            answer => self.problem = answer.as_ref().err().map(|error| error.text.clone()),
+            answer => self.judge_disconnection(cx, facts, data, answer, waited),
         }
+    }
+
+    /// Handles a standby that has neither streamed nor replayed for `waited`, given the primary's `answer`.
+    pub(crate) fn judge_disconnection(
+        &mut self,
+        cx: &Context<'_>,
+        facts: &Facts,
+        data: &Data,
+        answer: &Result<SourceFacts, Outcome>,
+        waited: Duration,
+    ) -> Decision {
+        self.problem = match answer {
+            Err(error) => Some(error.text.clone()),
+            Ok(_) if waited < cx.settings.service_timeout => None,
+            Ok(_) if data.is_from_backup && cx.may_replace_data() => {
+                return replace_data(facts, "it is a backup that cannot follow the primary");
+            }
+            Ok(_) => Some(cx.with_clone_remedy(format!(
+                "the replica does not stream, although the primary answers; see `steadfast logs {}`",
+                cx.settings.group
+            ))),
+        };
         Ok(())
     }
 
@@ -208,7 +243,10 @@ impl Standby {
             position: self.position,
             is_verified: self.is_verified,
             unreplayed_bytes: unreplayed_bytes.filter(|bytes| *bytes > 0),
-            problem: self.describe_archive_wait(now).or_else(|| self.problem.clone()),
+            problem: self
+                .describe_archive_wait(now)
+                .or_else(|| self.problem.clone())
+                .or_else(|| self.source.describe_problem()),
             ..ReplicationReport::default()
         }
     }

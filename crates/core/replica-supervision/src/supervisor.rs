@@ -192,7 +192,7 @@ impl Supervisor {
             }
             Observation::Primary(status) => self.primary.must_rebuild |= status.was_overridden,
             Observation::Upkeep(findings) => {
-                self.standby.is_source_stopped = findings.is_source_stopped;
+                findings.source.into_iter().for_each(|it| self.standby.record_sighting(cx.now, it));
                 self.upkeep.findings = findings.clone();
                 self.upkeep.replay_problem = None;
             }
@@ -243,6 +243,7 @@ impl Supervisor {
     fn is_allowed(&self, cx: &Context<'_>, action: &Action) -> bool {
         let claim = self.promotion.as_ref().and_then(|promotion| promotion.claim);
         match action {
+            Action::SetAside(_) if cx.settings.has_outside_source => self.data.replacement.is_some(),
             Action::SetAside(_) | Action::Rewind { .. } => cx.may_replace_data() && !self.state.is_primary(),
             Action::Clone { .. } => cx.may_replace_data() || cx.settings.has_outside_source,
             Action::Follow(Some(_)) => self.standby.link == Link::Detached,

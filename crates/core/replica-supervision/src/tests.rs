@@ -24,9 +24,13 @@ struct Instance {
     server: Option<ServerState>,
     /// The state after each start.
     started_server: Option<ServerState>,
+    /// The end of the received log, while the standby streams.
+    streamed: Option<u64>,
+    contents: Contents,
     activity: Activity,
     timeline: u64,
     has_primary_log: bool,
+    has_outside_source: bool,
     is_promoting: bool,
     /// The actions so far, each with its time in seconds.
     actions: Vec<(u64, Action)>,
@@ -69,9 +73,12 @@ impl Instance {
             },
             server: Some(if role == Role::Primary { ServerState::Writable } else { ServerState::Standby }),
             started_server: Some(ServerState::Standby),
+            streamed: None,
+            contents: Contents::Database,
             activity: Activity::Sleeping,
             timeline: 1,
             has_primary_log: true,
+            has_outside_source: false,
             is_promoting: false,
             actions: Vec::new(),
             report: ReplicationReport::default(),
@@ -86,7 +93,7 @@ impl Instance {
             Query::StartError => Observation::StartError("no checkpoint".to_owned()),
             Query::LowLimits => Observation::LowLimits(Vec::new()),
             Query::OtherSettings { .. } => Observation::OtherSettings(false),
-            Query::Contents => Observation::Contents(Contents::Database),
+            Query::Contents => Observation::Contents(self.contents),
             Query::Database { .. } => {
                 Observation::Database(Database { control: control(), restore: None, adoption_obstacle: None })
             }
@@ -100,8 +107,8 @@ impl Instance {
                 let is_drained = activity == Activity::Sleeping;
                 Observation::Standby(StandbyStatus {
                     replayed: 100,
-                    received: 100,
-                    stream: None,
+                    received: self.streamed.unwrap_or(100),
+                    stream: self.streamed.map(|end| Stream { timeline: Some(1), primary_end: Some(end) }),
                     activity,
                     is_drained,
                 })
@@ -126,7 +133,12 @@ impl Instance {
                 self.server = self.started_server.clone();
                 self.activity = if options.bypasses_archive { Activity::Sleeping } else { self.activity };
             }
-            Action::Stop(_) | Action::SetAside(_) => self.server = None,
+            Action::Stop(_) => self.server = None,
+            Action::SetAside(_) => (self.server, self.contents) = (None, Contents::Empty),
+            Action::Clone { may_use_backup } => {
+                self.contents = Contents::Database;
+                return Effect::Cloned { is_from_backup: *may_use_backup };
+            }
             Action::MeasureEnd => {
                 self.server = None;
                 return Effect::Measured(Control { is_standby_shut_down: false, ..control() });
@@ -170,7 +182,8 @@ impl Instance {
             node: "n1".to_owned(),
             synchronous_replicas: 1,
             service_timeout: Duration::from_secs(15),
-            upstream: view.source().map(|_| Upstream("n2".to_owned())),
+            has_outside_source: self.has_outside_source,
+            upstream: (view.source().is_some() || self.has_outside_source).then(|| Upstream("n2".to_owned())),
             ..Settings::default()
         };
         let cx = &Context { now: self.now, view, settings, vitals };
@@ -273,7 +286,7 @@ fn recovery_of_the_only_primary_is_ended_only_without_progress() {
 fn replica_whose_database_fails_says_so_and_names_the_remedy() {
     let mut replica = Instance::new(Role::Replica);
     replica.vitals.probe = Probe::Failed("no locale".to_owned());
-    replica.run(100).unwrap();
+    replica.run(14).unwrap();
     assert_eq!(
         replica.problem(),
         "no locale; if its data is damaged, run `steadfast group reclone db --on n1`"
@@ -381,4 +394,58 @@ fn server_that_is_restarted_on_the_claimed_timeline_claims_another_epoch() {
         _ => None,
     });
     assert_eq!(Vec::from_iter(promotions), [(1, 2), (2, 3)]);
+}
+
+#[test]
+fn replica_that_does_not_stream_from_a_working_primary_names_the_remedy() {
+    let mut replica = Instance::new(Role::Replica);
+    replica.run(14).unwrap();
+    assert_eq!((replica.report.state, replica.problem()), (ReplicationState::Disconnected, ""));
+    replica.run(6).unwrap();
+    assert!(replica.problem().starts_with("the replica does not stream"), "{}", replica.problem());
+    assert!(replica.problem().ends_with("reclone db --on n1`") && !replica.has_set_aside());
+}
+
+#[test]
+fn backup_that_does_not_stream_is_replaced_with_a_copy_of_the_primary() {
+    let mut replica = Instance::new(Role::Replica);
+    replica.view.record.in_sync = [OTHER].into();
+    (replica.supervisor, replica.server, replica.contents) =
+        (Supervisor::new(Role::Replica, false), None, Contents::Empty);
+    replica.run(100).unwrap();
+    let clones = replica.actions.iter().filter_map(|(_, action)| match action {
+        Action::Clone { may_use_backup } => Some(*may_use_backup),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(clones), [true, false]);
+}
+
+#[test]
+fn copy_of_an_outside_primary_is_replaced_only_on_request() {
+    let mut copy = Instance::new(Role::Replica);
+    (copy.view.record, copy.view.designated) = (ReplicaRecord::default(), None);
+    (copy.has_outside_source, copy.has_primary_log) = (true, false);
+    copy.run(100).unwrap();
+    assert!(!copy.has_set_aside());
+    copy.supervisor.request_clone();
+    copy.run(1).unwrap();
+    assert!(copy.has_set_aside());
+}
+
+#[test]
+fn replay_that_leaves_received_wal_for_no_known_cause_is_reported() {
+    let mut replica = Instance::new(Role::Replica);
+    replica.run(2).unwrap();
+    for (received, seconds, is_reported) in
+        [(100, 100, false), (200, 30, false), (200, 10, true), (100, 4, false)]
+    {
+        replica.streamed = Some(received);
+        replica.run(seconds).unwrap();
+        assert_eq!(replica.report.state, ReplicationState::Streaming);
+        assert_eq!(
+            replica.problem().contains("replay is making no progress"),
+            is_reported,
+            "{received} {seconds}"
+        );
+    }
 }

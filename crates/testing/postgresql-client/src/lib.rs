@@ -68,6 +68,14 @@ impl Client {
         rows.iter().map(|id| id.parse().map_err(io::Error::other)).collect()
     }
 
+    /// Opens a session as `user`, and closes it.
+    ///
+    /// # Errors
+    /// [`ErrorKind::PermissionDenied`] if the access rules reject the user, or if it does not exist.
+    pub fn log_in(&self, user: &str) -> io::Result<()> {
+        Session::open(self.address, user, self.timeouts).map(drop)
+    }
+
     fn run_query(&mut self, sql: &str) -> io::Result<Vec<String>> {
         let mut session = self.session.take().map_or_else(|| self.open_session(), Ok)?;
         let rows = session.run_query(sql)?;

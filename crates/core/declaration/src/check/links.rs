@@ -25,6 +25,7 @@ pub(super) struct Link<'g> {
 pub(super) struct Links<'g> {
     pub(super) anti_affinity: Vec<Vec<Link<'g>>>,
     pub(super) runs_with: Vec<Vec<Link<'g>>>,
+    pub(super) reads_from: Vec<Vec<Link<'g>>>,
     pub(super) never_with: Vec<Vec<Link<'g>>>,
     pub(super) near: Vec<Vec<Link<'g>>>,
     pub(super) start_after: Vec<Vec<Link<'g>>>,
@@ -87,6 +88,11 @@ pub(super) fn resolve_links<'g>(groups: &'g [LocatedGroup], findings: &mut Findi
             &group.anti_affinity,
         ));
         links.runs_with.push(reader.targets("runs_with", "run with itself", &policy.runs_with));
+        links.reads_from.push(reader.resolve_names(
+            "reads_from",
+            "read from itself",
+            policy.reads_from.as_slice(),
+        ));
         links.never_with.push(reader.targets("never_with", "exclude itself", &policy.never_with));
         links.near.push(reader.targets("near", "be near itself", &policy.near));
         let start_after = policy.start_after.iter().flat_map(|entry| entry.names());

@@ -8,8 +8,6 @@ use crate::parse::Parsed;
 use crate::place::{Located, excerpt};
 use crate::read::{LocatedGroup, LocatedResource};
 use model::NodeName;
-use model::catalogue::Feature;
-use model::catalogue::POSTGRESQL;
 use model::desired::{GroupSpec, ResourceSpec, Value};
 use resource_api::ResourceId;
 
@@ -78,12 +76,8 @@ fn check_replica_probe(
         return;
     };
     let Some(spec) = &groups[target].spec else { return };
-    let problem = if !spec.resources.iter().any(|resource| resource.kind.has(Feature::Postgresql)) {
-        format!("refers to group `{name}`, which has no resource of type `{POSTGRESQL}`")
-    } else if spec.is_asynchronous() {
-        format!(
-            "refers to group `{name}`, which has `synchronous_replicas = 0`, so no replica is ever current"
-        )
+    let problem = if let Some(problem) = super::readers::describe_unreadable(spec) {
+        problem
     } else if group.policy.clones.is_none() {
         format!(
             "requires an instance on every node of the database; add `[group.clones]` to {}",

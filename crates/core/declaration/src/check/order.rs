@@ -17,6 +17,7 @@ pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut F
     let starts: LinkKind<'_, '_> = (&links.start_after, "starts after");
     let prefers: LinkKind<'_, '_> = (&links.prefer_after, "preferably starts after");
     let runs: LinkKind<'_, '_> = (&links.runs_with, "runs with");
+    let reads: LinkKind<'_, '_> = (&links.reads_from, "reads from");
     let what = "start order cycle between groups";
     CycleReporter { groups, kinds: &[starts, prefers], kinds_min: 1, what, advice: "" }.report(findings);
     let what = "`runs_with` cycle between groups";
@@ -24,7 +25,7 @@ pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut F
     CycleReporter { groups, kinds: &[runs], kinds_min: 1, what, advice }.report(findings);
     let what = "none of these groups can start first";
     let advice = "; set `runs_with` on the group that starts later, not on the one that starts first";
-    CycleReporter { groups, kinds: &[starts, runs], kinds_min: 2, what, advice }.report(findings);
+    CycleReporter { groups, kinds: &[starts, runs, reads], kinds_min: 2, what, advice }.report(findings);
 }
 
 /// The links of one kind, and the phrase that describes such a link in messages.

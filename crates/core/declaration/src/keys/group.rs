@@ -98,6 +98,10 @@ pub static GROUP: Table<GroupSpec, GroupPolicy> = Table {
             )
             .in_form(6)
             .diff_with(|group, key| key.list_entry(&group.policy.runs_with)),
+        Key::new("reads_from", Text, "A PostgreSQL group with whose in-sync replica this group runs.")
+            .details("Without one, it runs with the primary. See [An address for reads](postgresql.md#an-address-for-reads).")
+            .requires_protocol(5)
+            .bind(field!(policy.reads_from)),
         Key::new("never_with", Names, "Groups that must not run on the same node.")
             .details("It is sufficient to set this on one of the two groups.")
             .in_form(7)

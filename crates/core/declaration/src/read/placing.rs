@@ -20,6 +20,7 @@ pub(crate) struct LocatedGroupPolicy {
     /// The nodes that the hooks name.
     pub(crate) hook_nodes: Vec<Located<NodeName>>,
     pub(crate) runs_with: Vec<Located<Target>>,
+    pub(crate) reads_from: Option<Located<GroupName>>,
     pub(crate) never_with: Vec<Located<Target>>,
     pub(crate) near: Vec<Located<Target>>,
     pub(crate) apart_by: Option<Located<SeparationScope>>,
@@ -40,7 +41,9 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
         GroupPolicy { drill: super::drill::read_drill(section, findings), ..GroupPolicy::default() };
     let mut spans = GROUP.read_fields(section, &mut value, findings);
     let apart_by = spans.remove("apart_by").map(|span| Located { value: value.apart_by, span });
+    let reads_from = spans.remove("reads_from").zip(value.reads_from.clone());
     let mut located = LocatedGroupPolicy {
+        reads_from: reads_from.map(|(span, value)| Located { value, span }),
         hook_nodes,
         value,
         rules: read_rules(section, findings),

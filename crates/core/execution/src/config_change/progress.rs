@@ -88,7 +88,8 @@ impl ProgressQuery {
         }
         let offline = state.spec.groups.iter().filter(|group| state.is_wanted_offline(&group.name));
         let offline = with_dependents(&state.spec, offline.map(|group| group.name.clone()).collect());
-        let observed = Observed { state, view, plan, nodes, offline, since: self.since };
+        let awaiting_promotion = state.groups_awaiting_promotion();
+        let observed = Observed { state, view, plan, nodes, offline, awaiting_promotion, since: self.since };
         let evaluate = |(group, changed): (&GroupName, &BTreeSet<ResourceName>)| {
             let (stage, reason) = match state.spec.group(group) {
                 Some(spec) => observed.configured_group(spec, changed),
@@ -108,6 +109,7 @@ struct Observed<'o> {
     nodes: Vec<(&'o NodeName, &'o Report)>,
     /// The groups that an administrator has set offline, and their dependents.
     offline: BTreeSet<GroupName>,
+    awaiting_promotion: BTreeSet<&'o GroupName>,
     since: Timestamp,
 }
 
@@ -185,6 +187,10 @@ impl Observed<'_> {
                     "not started: this group or one that it needs is set offline".to_owned(),
                 );
             }
+            if self.awaiting_promotion.contains(&spec.name) {
+                let reason = "not started: it needs the primary of a group that follows an outside primary";
+                return (Stage::Done, reason.to_owned());
+            }
             let planned = self.plan.report.groups.iter().find(|report| report.group == spec.name);
             let reason = planned.map_or("the group is not running", |report| &report.reason);
             // The wait for another group's stop needs no step of this group, but it ends.
@@ -195,8 +201,14 @@ impl Observed<'_> {
         if let Some(found) = self.find_replication_problem(spec) {
             return found;
         }
-        // An agent sets its promotion score in a health check, some time after the start.
-        if spec.has_primaries() && !owned.iter().any(|copy| copy.primary) {
+        if self.state.follows_source(spec) {
+            if let Some(problem) =
+                self.view.groups.get(&spec.name).and_then(|it| it.replication.problems.first())
+            {
+                return (Stage::Pending, problem.clone());
+            }
+        } else if spec.has_primaries() && !owned.iter().any(|copy| copy.primary) {
+            // An agent sets its promotion score in a health check, some time after the start.
             return (Stage::Pending, "no instance has been promoted yet".to_owned());
         }
         let nodes: Vec<&str> = owned.iter().map(|copy| copy.node.as_str()).collect();

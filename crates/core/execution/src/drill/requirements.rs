@@ -53,7 +53,7 @@ impl GroupChecks {
             return Self::default();
         }
         let policy = &group.policy;
-        let is_linked = !(policy.runs_with.is_empty() && policy.start_after.is_empty());
+        let is_linked = policy.prerequisites().next().is_some();
         let others: &[GroupSpec] = if is_linked { &cluster.groups } else { &[] };
         let providers = || others.iter().chain([group]).flat_map(|it| &it.resources);
         let has_own_interfaces =

@@ -114,6 +114,7 @@ impl<'a> Design<'a> {
         for (name, known) in &mut view.groups {
             let is_asynchronous = self.spec.group(name).is_some_and(GroupSpec::is_asynchronous);
             (known.maintenance, known.failures, known.failovers) = (false, Vec::new(), Vec::new());
+            known.replication.read_obstacles.clear();
             known.instances.retain(|copy| copy.owned && is_available(copy.node.clone()));
             for copy in &mut known.instances {
                 copy.promotion = (copy.primary || !is_asynchronous).then_some(0);

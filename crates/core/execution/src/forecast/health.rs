@@ -73,8 +73,9 @@ pub(super) fn evaluate_health(
     let with_degradations = |reason| {
         Health::Degraded(degradations.iter().fold(reason, |reason, more| format!("{reason}; {more}")))
     };
-    let desired_primaries = instances.min(clones.primaries as usize);
-    if primaries == 0 && clones.primaries > 0 {
+    let configured_primaries = if state.follows_source(group) { 0 } else { clones.primaries as usize };
+    let desired_primaries = instances.min(configured_primaries);
+    if primaries == 0 && configured_primaries > 0 {
         Health::NoPrimary(describe_missing_primary(known, reason))
     } else if running.len() < instances {
         with_degradations(describe_missing_instances(known, &running, instances))
@@ -137,9 +138,8 @@ fn is_intentionally_stopped(group: &GroupSpec, view: &View, design: &Design<'_>)
         if is_offline(next) || next.policy.rules.iter().any(|rule| rule.when != TimeWindow::default()) {
             return design.instance_count(&group.name) == 0;
         }
-        let needed = next.policy.start_after.iter().flat_map(|any| any.names()).chain(&next.policy.runs_with);
-        let unvisited = needed.filter(|target| visited.insert(&target.group));
-        pending.extend(unvisited.filter_map(|target| design.spec().group(&target.group)));
+        let unvisited = next.policy.prerequisites().filter(|name| visited.insert(*name));
+        pending.extend(unvisited.filter_map(|name| design.spec().group(name)));
     }
     false
 }

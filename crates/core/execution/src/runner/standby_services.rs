@@ -93,7 +93,7 @@ pub(crate) fn provides_storage(group: &GroupSpec) -> bool {
 /// Whether the group depends on no other group.
 pub(super) fn is_unlinked(group: &GroupSpec) -> bool {
     let policy = &group.policy;
-    policy.runs_with.is_empty() && policy.start_after.is_empty() && policy.prefer_after.is_empty()
+    policy.prerequisites().next().is_none() && policy.prefer_after.is_empty()
 }
 
 /// Whether the files of the group's services cannot be on a disk that the cluster mounts.

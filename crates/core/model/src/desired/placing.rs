@@ -178,6 +178,17 @@ pub struct GroupPolicy {
     /// Whether standbys probe the ports and the backends of the group's services; by default, they do. Since protocol 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network_probes: Option<bool>,
+    /// The group runs with a current replica of this database, or else with its primary. Since protocol 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reads_from: Option<GroupName>,
+}
+
+impl GroupPolicy {
+    /// The groups without which this group does not run, including every alternative.
+    pub fn prerequisites(&self) -> impl Iterator<Item = &GroupName> {
+        let targets = self.start_after.iter().flat_map(AnyOf::names).chain(&self.runs_with);
+        targets.map(|target| &target.group).chain(&self.reads_from)
+    }
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -21,6 +21,7 @@ pub(super) fn group_policy() -> GroupPolicy {
         files: Vec::new(),
         disposable: Vec::new(),
         network_probes: None,
+        reads_from: None,
         priority: -3,
         stickiness: 100,
         scores: BTreeMap::from([("n1".parse().unwrap(), 100), ("n2".parse().unwrap(), -50)]),

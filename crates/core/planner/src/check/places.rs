@@ -234,6 +234,15 @@ fn check_colocation(
                 .push(format!("{} is placed on {} without {target} (runs_with)", group.name, node.name));
         }
     }
+    if let Some((database, at)) = group.policy.reads_from.as_ref().and_then(|it| places.get_key_value(it)) {
+        let obstacle = group_view(view, database).replication.read_obstacles.get(&node.name).copied();
+        if obstacle == Some(crate::ReadObstacle::Unusable)
+            || !at.iter().any(|(other, _)| **other == node.name)
+        {
+            violations
+                .push(format!("{} is placed on {} without {database} (reads_from)", group.name, node.name));
+        }
+    }
     for target in &group.policy.never_with {
         let Some(at) = places.get(&target.group) else { continue };
         let is_other_frozen =

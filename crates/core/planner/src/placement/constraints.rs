@@ -1,6 +1,7 @@
 //! Hard constraints: they exclude a node for a group, regardless of its score.
 
 use super::pass::PlacementPass;
+use super::readers::find_read_source;
 use crate::ids::{GroupIx, NodeIx, ResourceIx};
 use crate::problem::{ConfigExclusion, GroupTarget, Problem, RestartLimitReached, restart_limit_reached};
 use crate::view::{Degree, NodeAvailability};
@@ -26,6 +27,8 @@ pub(crate) enum Exclusion {
     NeverWith(GroupIx),
     /// This `runs_with` target, or interleaved dependency, is not on the node.
     RunsWith(GroupTarget),
+    /// The node has no instance of this database that may serve reads.
+    ReadsFrom(GroupIx),
     /// Another instance of the group is in the same failure domain.
     SameDomain,
     /// Insufficient capacity: the index of the measure, the amount required, and the amount free.
@@ -137,6 +140,11 @@ pub(super) fn check_against_other_groups(
     let group = &pass.problem.groups[ix];
     if let Some(target) = group.runs_with.iter().find(|target| !pass.is_target_on(**target, node)) {
         return Err(Exclusion::RunsWith(*target));
+    }
+    if let Some(database) = group.reads_from
+        && find_read_source(pass, ix, database, node).is_none()
+    {
+        return Err(Exclusion::ReadsFrom(database));
     }
     let mut displaces = Displaces(false);
     for (other, place) in &group.never_with {

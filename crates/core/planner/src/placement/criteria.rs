@@ -6,6 +6,7 @@
 use super::colocation::Followers;
 use super::constraints::{self, Displaces};
 use super::pass::PlacementPass;
+use super::readers::find_read_source;
 use crate::ids::{GroupIx, NodeIx};
 use crate::problem::{Group, Instance, Problem, has_failed_last, has_failed_start, is_retried};
 use crate::view::State;
@@ -21,6 +22,8 @@ pub(crate) enum Criterion {
     MoveTarget,
     /// The group has not recently failed to start on the node, nor exceeded its restart limit there.
     FailedStart,
+    /// The node has a better instance of the database in `reads_from`: a current replica ranks above the primary.
+    ReadSource,
     /// The group is on the node, and its failback policy keeps it there.
     Stays,
     /// The components that the group depends on match the baseline on the node.
@@ -41,11 +44,12 @@ pub(crate) enum Criterion {
 
 impl Criterion {
     /// All criteria, in order of comparison.
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Displacement,
         Self::Colocation,
         Self::MoveTarget,
         Self::FailedStart,
+        Self::ReadSource,
         Self::Stays,
         Self::Readiness,
         Self::Score,
@@ -93,6 +97,12 @@ pub(super) fn rank_key(pass: &PlacementPass<'_>, ix: GroupIx, node: NodeIx, disp
             Criterion::MoveTarget => (move_target != Some(node)).into(),
             Criterion::FailedStart if runs => 0,
             Criterion::FailedStart => failure_penalty(problem, group, node),
+            Criterion::ReadSource => {
+                let source = group.reads_from.filter(|_| !is_unknown);
+                source
+                    .and_then(|database| find_read_source(pass, ix, database, node))
+                    .map_or(0, |it| it as i64)
+            }
             Criterion::Stays => (!stays).into(),
             Criterion::Readiness if runs || is_unknown => 0,
             Criterion::Readiness => {

@@ -28,5 +28,5 @@ fn referenced_groups<'a>(group: &'a Group<'_>) -> impl Iterator<Item = GroupIx> 
     let needed = group.runs_with.iter().chain(group.start_after.iter().flatten());
     let near = group.near.iter().map(|(target, ..)| target);
     let primaries = group.never_with_primary.iter().map(|(other, _)| *other);
-    needed.chain(near).map(|target| target.group).chain(primaries)
+    needed.chain(near).map(|target| target.group).chain(primaries).chain(group.reads_from)
 }

@@ -73,6 +73,7 @@ fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
     let node = pass.current_nodes(ix).first()?.node;
     let is_sticky = !group.may_fail_back && pass.feasible_move_target(ix).is_none() && pass.focus != Some(ix);
     let is_fine = is_sticky
+        && group.reads_from.is_none()
         && !pass.is_leaving(ix, node)
         && constraints::check_against_other_groups(pass, ix, node) == Ok(Displaces(false))
         && !has_failed_start(problem, group, node)

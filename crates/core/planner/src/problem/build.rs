@@ -183,6 +183,7 @@ fn build_group<'a>(
         view,
         priority: policy.priority,
         runs_with: policy.runs_with.iter().filter_map(|to| names.resolve_target(to)).collect(),
+        reads_from: policy.reads_from.as_ref().and_then(|name| names.group_index(name)),
         never_with: never_with(false),
         never_with_primary: never_with(true),
         primary_never_with: Vec::new(),
@@ -334,7 +335,7 @@ fn derive_relations(problem: &mut Problem<'_>) {
             reached[ix] = true;
             problem.groups[ix].priority = problem.groups[ix].priority.max(priority);
             let group = &problem.groups[ix];
-            queue.extend(group.runs_with.iter().map(|aim| aim.group));
+            queue.extend(group.runs_with.iter().map(|aim| aim.group).chain(group.reads_from));
             queue.extend(group.start_after.iter().flatten().map(|aim| aim.group));
         }
     }

@@ -19,6 +19,7 @@ pub(crate) struct Group<'a> {
     /// The maximum of the group's own priority and the priorities of its dependents.
     pub(crate) priority: i32,
     pub(crate) runs_with: Vec<GroupTarget>,
+    pub(crate) reads_from: Option<GroupIx>,
     /// The groups with which this group never shares a location. The relation is symmetric.
     pub(crate) never_with: Vec<(GroupIx, SeparationScope)>,
     /// The groups with whose primary this group never shares a location.

@@ -101,6 +101,7 @@ impl Decision<'_> {
                 format!("the group recently failed on all eligible nodes; retrying on {names}")
             }
             Some(Criterion::FailedStart) => format!("the group has no recent start failure on {names}"),
+            Some(Criterion::ReadSource) => format!("{names} {has} the best instance to read from"),
             Some(Criterion::Stays | Criterion::CurrentNode) => format!("the group is already on {names}"),
             Some(Criterion::Readiness) => format!("{names} {has} the best readiness for the group"),
             Some(Criterion::Score) => format!("{names} {has} the highest score"),
@@ -135,6 +136,7 @@ impl Decision<'_> {
                 let failed = if is_start { "failed to start" } else { "failed" };
                 format!("the group recently {failed} on {from}; {to} is the best alternative")
             }
+            Criterion::ReadSource => format!("{to} has a better instance to read from than {from}"),
             Criterion::Readiness => format!("{to} has better readiness for the group than {from}"),
             Criterion::Score => format!("{to} has a higher score than {from}"),
             Criterion::Domain => {

@@ -35,6 +35,12 @@ pub(super) fn describe_for_node(
         Exclusion::RunsWith(other) => {
             format!("the group must run with {}, which is not on this node", describe_target(problem, *other))
         }
+        Exclusion::ReadsFrom(database) => {
+            format!(
+                "this node has no instance of `{}` that is running and in sync",
+                problem.groups[*database].name()
+            )
+        }
         Exclusion::SameDomain => "another instance is in the same failure domain".to_owned(),
         Exclusion::Capacity(..) => describe_insufficient_capacity(problem, exclusion),
     };
@@ -74,6 +80,12 @@ pub(super) fn describe_exclusion(
         }
         Exclusion::RunsWith(other) => {
             format!("the group must run with {}, which is not on {name}", describe_target(problem, *other))
+        }
+        Exclusion::ReadsFrom(database) => {
+            format!(
+                "{name} has no instance of `{}` that is running and in sync",
+                problem.groups[*database].name()
+            )
         }
         Exclusion::SameDomain => format!("another instance is in the failure domain of {name}"),
         Exclusion::Capacity(..) => {

@@ -27,6 +27,7 @@ pub(super) fn verdict_code(verdict: &Suitability) -> String {
             Criterion::Colocation => "carries",
             Criterion::MoveTarget => "asked",
             Criterion::FailedStart => "failed_start",
+            Criterion::ReadSource => "read_source",
             Criterion::Stays => "stays",
             Criterion::Readiness => "ready",
             Criterion::Score => "score",
@@ -74,6 +75,7 @@ fn describe_lost_criterion(criterion: Criterion) -> &'static str {
         Criterion::Colocation => "eligible, but can run fewer colocated groups",
         Criterion::MoveTarget => "eligible, but another node was requested as the move target",
         Criterion::FailedStart => "eligible, but the group recently failed to start on this node",
+        Criterion::ReadSource => "eligible, but another node has a better instance to read from",
         Criterion::Stays => "eligible, but the failback policy currently keeps the group on its present node",
         Criterion::Readiness => "eligible, but its components deviate more from the baseline",
         Criterion::Score => {

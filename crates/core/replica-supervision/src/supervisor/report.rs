@@ -24,7 +24,7 @@ pub(super) fn create_step_report(supervisor: &Supervisor, cx: &Context<'_>) -> D
     }
     report.source = cx.settings.has_outside_source.then_some(match report.state {
         ReplicationState::Streaming => SourceState::Running,
-        ReplicationState::Disconnected if standby.is_source_stopped => SourceState::Stopped,
+        ReplicationState::Disconnected if standby.source.is_stopped(cx.now) => SourceState::Stopped,
         _ => SourceState::Unknown,
     });
     add_service_failure(supervisor, cx, &mut report);

@@ -23,6 +23,9 @@ const PROMOTION_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval while a standby leaves recovery.
 const RECOVERY_END_INTERVAL: Duration = Duration::from_millis(5);
 
+const IGNORED_SOURCE: &str = "`source` has no effect, because the resource has had a primary; to make it a standby, \
+                              give it a new name and a new `data_directory` in one change";
+
 impl Supervisor {
     pub(super) fn check_process(&mut self, cx: &Context<'_>) -> Decision {
         let facts = &self.step.facts;
@@ -101,7 +104,10 @@ impl Supervisor {
             Contents::Empty if cx.may_replace_data() || cx.settings.has_outside_source => {
                 return take_action(Action::Clone { may_use_backup: !self.data.is_from_backup });
             }
-            Contents::Empty => (ReplicationState::Empty, None),
+            Contents::Empty => {
+                let is_source_ignored = cx.settings.has_source_parameter && cx.view.source().is_none();
+                (ReplicationState::Empty, is_source_ignored.then(|| IGNORED_SOURCE.to_owned()))
+            }
             Contents::HalfRewound if cx.may_replace_data() => {
                 return replace_data(facts, "its rewind was interrupted");
             }
@@ -117,9 +123,10 @@ impl Supervisor {
                 }
                 // Each step runs several programs, and an idle instance can wait for days.
                 self.launch.delay_retry(cx.now);
-                let problem = recorded.map(|recorded| {
-                    format!("{dir} holds {own}, but the group has {recorded}; move the directory away to clone the primary")
-                });
+                let remedy =
+                    cx.view.source().map_or("", |_| "; move the directory away to clone the primary");
+                let problem = recorded
+                    .map(|recorded| format!("{dir} holds {own}, but the group has {recorded}{remedy}"));
                 (ReplicationState::Idle, problem)
             }
         };
@@ -186,7 +193,7 @@ impl Supervisor {
             }
             self.upkeep.replay_problem = self.standby.check_replay(cx, facts)?;
             if self.upkeep.replay_problem.is_none() {
-                self.standby.examine_disconnection(cx, facts, &mut self.launch)?;
+                self.standby.examine_disconnection(cx, facts, &mut self.launch, &self.data)?;
             }
         }
         self.upkeep.restart_in_turn(cx, self.state.is_primary())

@@ -137,11 +137,7 @@ impl<'s> ExemptGroups<'s> {
         loop {
             let known = with_dependents.len();
             for group in &spec.groups {
-                let after = group.policy.start_after.iter().flat_map(|any| any.names());
-                if after
-                    .chain(&group.policy.runs_with)
-                    .any(|needed| with_dependents.contains(needed.group.as_str()))
-                {
+                if group.policy.prerequisites().any(|needed| with_dependents.contains(needed.as_str())) {
                     with_dependents.insert(group.name.as_str());
                 }
             }

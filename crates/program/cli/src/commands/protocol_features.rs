@@ -34,7 +34,7 @@ const FEATURES: [(u32, &[&str]); 4] = [
             "a resource that has run for 10 s clears its failed starts on that node",
             "services are observed: one that escapes its gate now needs a watchdog or a fence device",
             "standbys are compared with the owner, also by probes (`network_probes = false` disables those)",
-            "PostgreSQL: `service_timeout` and `steadfast group reclone`",
+            "PostgreSQL: `service_timeout`, `reads_from` and `steadfast group reclone`",
         ],
     ),
 ];

@@ -31,15 +31,22 @@ fn group_state(group: &GroupStatus) -> String {
     match group.degraded {
         _ if group.state == GroupState::Online && lacks_primary(group) => tone("no primary", Tone::Bad),
         Some(_) if group.state == GroupState::Online => tone("degraded", Tone::Warning),
+        None if group.state == GroupState::Online && is_standby(group) => tone("standby", Tone::Good),
         _ if group.state == GroupState::Online && group.is_starting() => tone("starting", Tone::Warning),
         _ => colour_state(&group.state),
     }
 }
 
-/// Whether the group is a replicated database that accepts no writes, because none of its instances is the primary.
+/// Whether the group streams from a primary outside the cluster.
+fn is_standby(group: &GroupStatus) -> bool {
+    group.replication.iter().flatten().any(|replica| replica.source == Some(api::SourceStatus::Running))
+}
+
+/// Whether the group is a replicated database that accepts no writes, because neither an instance nor an outside server
+/// is the primary.
 pub(crate) fn lacks_primary(group: &GroupStatus) -> bool {
     let is_tracked = group.replication.iter().flatten().any(|replica| replica.in_sync.is_some());
-    is_tracked && group.primaries.as_ref().is_some_and(Vec::is_empty)
+    is_tracked && !is_standby(group) && group.primaries.as_ref().is_some_and(Vec::is_empty)
 }
 
 /// Renders the details of one group.

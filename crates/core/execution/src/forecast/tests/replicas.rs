@@ -256,10 +256,7 @@ fn drbd_cluster(in_sync: &[u64]) -> Cluster {
         in_sync,
     );
     cluster.state.replicas.values_mut().for_each(|record| record.primary = Some(NodeId(1)));
-    let policy = json!({"runs_with": ["web:primary"], "start_after": ["web:primary"]});
-    let follower = serde_json::from_value(group_with("x", "dummy", "none", policy)).unwrap();
-    Arc::make_mut(&mut cluster.state.spec).groups.push(follower);
-    cluster
+    cluster.with_follower(json!({"runs_with": ["web:primary"], "start_after": ["web:primary"]}))
 }
 
 impl Cluster {
@@ -387,4 +384,84 @@ fn replica_that_cannot_serve_is_no_successor_but_the_last_resort() {
     let mut cluster = cluster_with(database(false, 1), &[1, 2, 3]);
     cluster.report_each(lost, failing(&[2]));
     assert_eq!(cluster.planned_primary().as_deref(), Ok("n3"));
+}
+
+impl Cluster {
+    /// Adds the group `x`, which is stopped.
+    fn with_follower(mut self, policy: Value) -> Self {
+        let follower = serde_json::from_value(group_with("x", "dummy", "none", policy)).unwrap();
+        Arc::make_mut(&mut self.state.spec).groups.push(follower);
+        self
+    }
+
+    /// The node of `x` in a plan that the checker accepts, if it runs on `current` now.
+    fn planned_reader(&mut self, current: Option<u64>) -> Option<String> {
+        let instances = current.map(|node| instance(&self.state.spec.groups[1], node).1);
+        self.view.groups.entry("x".parse().unwrap()).or_default().instances = Vec::from_iter(instances);
+        let mut plan = planner::plan(&self.state.spec, &self.view);
+        assert_eq!(planner::check::check_plan(&self.state.spec, &self.view, &plan), [""; 0]);
+        plan.report.groups.pop().unwrap().places.pop().map(|place| place.node.to_string())
+    }
+}
+
+#[test]
+fn reader_runs_with_an_in_sync_replica_or_else_with_the_primary() {
+    let (primary, streaming) = (Some(Primary), Some(Streaming));
+    for (in_sync, states, current, expected) in [
+        (&[1, 3][..], [primary, streaming, streaming], None, Some("n3")),
+        (&[1, 3], [primary, streaming, streaming], Some(1), Some("n3")),
+        (&[1, 3], [primary, streaming, streaming], Some(2), Some("n3")),
+        (&[1, 2, 3], [primary, streaming, streaming], Some(3), Some("n3")),
+        (&[1], [primary, streaming, streaming], Some(3), Some("n1")),
+        (&[1, 3], [primary, streaming, Some(Disconnected)], Some(3), Some("n1")),
+        (&[1, 3], [None, Some(Disconnected), Some(Disconnected)], Some(3), Some("n3")),
+        (&[1], [None, Some(Disconnected), Some(Disconnected)], Some(3), None),
+    ] {
+        let mut cluster =
+            cluster_with(database(false, 1), in_sync).with_follower(json!({"reads_from": "web"}));
+        cluster.report(states);
+        assert_eq!(
+            cluster.planned_reader(current).as_deref(),
+            expected,
+            "{in_sync:?} {states:?} {current:?}"
+        );
+    }
+}
+
+#[test]
+fn instance_of_unknown_state_keeps_a_reader_but_receives_none() {
+    let mut cluster = cluster_with(database(false, 1), &[1, 3]).with_follower(json!({"reads_from": "web"}));
+    cluster.report([Some(Primary), Some(Streaming), Some(Streaming)]);
+    cluster.web().replication.read_obstacles.insert(name("n3"), planner::ReadObstacle::Unknown);
+    for state in [State::Online, State::Unknown] {
+        cluster.web().instances[2].resources.values_mut().for_each(|own| *own = state);
+        assert_eq!([Some(3), None].map(|current| cluster.planned_reader(current).unwrap()), ["n3", "n1"]);
+    }
+}
+
+#[test]
+fn copy_of_an_outside_primary_is_healthy_only_while_it_streams() {
+    use model::stored::SourceState::{Running, Stopped, Unknown};
+    let mut group = database(false, 1);
+    group["resources"][0]["parameters"]["source"] = json!(["old:5432"]);
+    let mut cluster = cluster_with(group, &[]).with_follower(json!({"start_after": ["web:primary"]}));
+    cluster.state.replicas.values_mut().for_each(|record| record.identity = None);
+    for (state, source, problem) in [
+        (Streaming, Running, None),
+        (Cloning, Unknown, Some("the replica on n1 is being cloned")),
+        (Disconnected, Unknown, Some("the replica on n1 is not connected")),
+        (Disconnected, Stopped, Some("take over with `steadfast group promote web --on n1`")),
+    ] {
+        cluster
+            .report_with([Some(state); 3], &ReplicationReport { source: Some(source), ..Default::default() });
+        match (cluster.forecast_for("web").health, problem) {
+            (Health::Degraded(reason), Some(part)) => assert!(reason.contains(part), "{reason}"),
+            (health, problem) => assert_eq!((health, problem), (Health::Healthy, None)),
+        }
+        assert_eq!(cluster.forecast_for("x").health, Health::Stopped);
+    }
+    cluster.state.replicas.values_mut().for_each(|record| record.identity = Some(identity()));
+    cluster.report([Some(Disconnected); 3]);
+    assert!(matches!(cluster.forecast_for("web").health, Health::NoPrimary(_)));
+    assert!(matches!(cluster.forecast_for("x").health, Health::Down(_)));
 }

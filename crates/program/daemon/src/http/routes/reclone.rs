@@ -65,7 +65,10 @@ fn find_replica_obstacle(on: &str, replicas: &[ReplicaStatus]) -> Option<&'stati
     match replicas.iter().find(|replica| replica.node == on).map(|own| (own.role, own.state)) {
         None | Some((ReplicaRole::Down, _)) => Some("no instance is running on that node"),
         Some((ReplicaRole::Primary, _)) => Some("it is the primary"),
-        _ if replicas.iter().all(|replica| replica.role != ReplicaRole::Primary) => {
+        _ if replicas
+            .iter()
+            .all(|replica| replica.role != ReplicaRole::Primary && replica.source.is_none()) =>
+        {
             Some("the group has no primary")
         }
         Some((_, ReplicaState::Empty | ReplicaState::Cloning)) => {

@@ -43,6 +43,14 @@ fn control_source(source: Node<'_>, action: &str) {
     run_as_postgres(source, &format!("pg_ctl -D /tmp/old -l /tmp/log -o '-k /tmp -h 0.0.0.0' {action}"));
 }
 
+/// A WAL receiver reports that it streams as soon as it has logged in, but a shutdown serves only those that do.
+fn stop_source_once_both_stream(shop: &Shop, source: Node<'_>) {
+    let count = "psql -h /tmp -XAtc \"SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'\"";
+    eventually("both instances to stream", || run_as_postgres(source, count).trim() == "2");
+    wait_for_source(shop, "running");
+    control_source(source, "stop");
+}
+
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn copy_is_promoted_only_after_a_clean_shutdown_of_its_source() {
@@ -71,8 +79,7 @@ fn copy_is_promoted_only_after_a_clean_shutdown_of_its_source() {
         wait_for_source(shop, "unknown");
         n1.run(PROMOTE).refused(&["may have writes that n1 lacks", "--accept-data-loss"]);
         control_source(source, "start");
-        wait_for_source(shop, "running");
-        control_source(source, "stop");
+        stop_source_once_both_stream(shop, source);
         wait_for_source(shop, "stopped");
 
         source.sh("nft add table inet t; nft add chain inet t in '{ type filter hook input priority 0; }'
@@ -81,9 +88,22 @@ fn copy_is_promoted_only_after_a_clean_shutdown_of_its_source() {
         insert_outside(shop, 5432);
         wait_for_source(shop, "unknown");
         n1.run(PROMOTE).refused(&["port 5432 of 10.99.0.3 is unreachable"]);
-        source.sh("nft delete table inet t");
-        wait_for_source(shop, "running");
+        // The copy's log still ends with the earlier shutdown checkpoint.
         control_source(source, "stop");
+        source.sh("nft delete table inet t");
+        shop.wait_for_text("may have run since this instance last streamed");
+        wait_for_source(shop, "unknown");
+        n1.run(PROMOTE).refused(&["may have writes that n1 lacks"]);
+        control_source(source, "start");
+        wait_for_source(shop, "running");
+
+        set_password(shop, "mistyped");
+        control_source(source, "restart");
+        insert_outside(shop, 5432);
+        shop.wait_for_text("password authentication failed");
+        assert!(!shop.group_status().to_string().contains("reclone"));
+        set_password(shop, PASSWORD);
+        stop_source_once_both_stream(shop, source);
         assert_promotion_loses_nothing(shop);
     });
 }

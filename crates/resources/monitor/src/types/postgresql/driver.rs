@@ -202,6 +202,7 @@ impl Driver {
             is_strict,
             service_timeout,
             has_outside_source: self.server.outside_source(view).is_some(),
+            has_source_parameter: self.server.spec.source.is_some(),
             upstream: standby::find_upstream(&self.server, view),
         }
     }

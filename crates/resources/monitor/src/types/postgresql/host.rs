@@ -215,7 +215,10 @@ pub(super) fn find_error(output: &str) -> &str {
     (invalid.next().filter(|_| is_file_error))
         .or_else(|| after("LOG:").filter(|_| output.contains("contains errors")))
         .or_else(|| ["PANIC:", "error:", "FATAL:"].into_iter().find_map(after))
+        // pgBackRest numbers its errors, and follows them with hints.
+        .or_else(|| after("ERROR:").filter(|text| text.starts_with('[')))
         .or_else(|| lines().rfind(|line| !line.trim().is_empty()))
+        .or_else(|| output.lines().find_map(|line| Some(line.split_once("FATAL:")?.1.trim())))
         .unwrap_or("no output")
 }
 
@@ -277,6 +280,10 @@ mod tests {
             Some("0")
         );
         assert_eq!(find_error("pg_basebackup: error: no space left\n\n"), "no space left");
+        let restore = "ERROR: [040]: unable to restore\n       HINT: try using --delta\n";
+        assert_eq!(find_error(restore), "[040]: unable to restore");
+        let refused = "psql: error: connection failed: FATAL:  the database system is in recovery mode\n";
+        assert_eq!(find_error(refused), "the database system is in recovery mode");
         assert_eq!(find_error(""), "no output");
     }
 }

@@ -18,7 +18,8 @@ pub(super) fn tool_connection(server: &Server, view: &ReplicationView) -> Attemp
     config::create_files_dir(&server.host, view)?;
     // The timeouts of the primary's configuration, databases and roles are meant for applications.
     let mut options = "-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0".to_owned();
-    if server.host.major >= TRANSACTION_TIMEOUT_VERSION_MIN {
+    // The version of an outside primary is unknown, and may be older than the newest one on this node.
+    if server.host.major >= TRANSACTION_TIMEOUT_VERSION_MIN && server.outside_source(view).is_none() {
         options.push_str(" -c transaction_timeout=0");
     }
     if let Some(source) = server.outside_source(view) {
@@ -55,6 +56,11 @@ pub(super) async fn ask_primary(
     view: &ReplicationView,
     offset: u64,
 ) -> Attempt<SourceFacts> {
+    if let Some(source) = server.outside_source(view) {
+        // Only a new clone depends on this answer.
+        source.connect_to_primary(server).await?;
+        return Ok(SourceFacts { has_checkpoint: true, has_log: true });
+    }
     let sql = format!(
         "SELECT (pg_control_system()).system_identifier, (pg_control_checkpoint()).timeline_id, \
              (SELECT min(right(name, 16) COLLATE \"C\") FROM pg_ls_waldir() WHERE length(name) = 24) \

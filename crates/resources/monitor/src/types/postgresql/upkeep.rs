@@ -11,7 +11,7 @@ use super::rollout::Rollout;
 use super::server::Server;
 use super::{archive, commits, preflight, roles, slots, source, standby, tls};
 use crate::types::record_channel::RecordChannel;
-use replica_supervision::{Duty, Findings, StandbyDuty};
+use replica_supervision::{Duty, Findings, SourceSighting, StandbyDuty};
 use resource_api::replication::ReplicationView;
 use std::time::Duration;
 
@@ -131,9 +131,11 @@ impl Upkeep {
             source.write_password(&server.host)?;
             let was_stopped = self.source_stopped_at.take() == Some(replayed);
             if !own.is_streaming {
-                source::examine_source(server, &source, was_stopped).await?;
+                let examined = source::examine_source(server, &source, was_stopped).await;
+                findings.source =
+                    Some(examined.as_ref().map_or_else(|(it, _)| *it, |()| SourceSighting::Stopped));
+                examined.map_err(|(_, problem)| failed(problem))?;
                 self.source_stopped_at = Some(replayed);
-                findings.is_source_stopped = true;
             }
         } else if own.is_streaming {
             // Until a former primary streams, it may need its WAL for a rewind.
