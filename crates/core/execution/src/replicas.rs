@@ -11,9 +11,10 @@ use model::catalogue::Feature;
 use model::desired::{GroupSpec, ReplicaTracking};
 use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState, SourceState};
 use model::{NodeId, NodeName};
-use planner::{GroupView, State};
+use planner::{GroupView, ReadObstacle, State};
 use replication::eligibility::{Candidate, Veto, check_candidate, rank_stale_replicas};
 use replication::record::{RecordError, check_node};
+use std::collections::BTreeMap;
 
 /// The promotion score of a current instance of a built-in type. Each preferred owner before it subtracts one.
 const CURRENT_SCORE: i32 = 1_000;
@@ -82,17 +83,14 @@ impl<'a> ReplicatedGroup<'a> {
         let has_primary =
             view.instances.iter().any(|instance| instance.primary && instance.is_running(self.spec));
         let delays_move = self.candidates.iter().any(|own| own.report.is_some_and(|it| it.delays_move));
-        let has_readers = self.spec.resources.iter().any(|it| it.kind.has(Feature::Postgresql));
+
         let mut reports = Vec::new();
         for instance in &mut view.instances {
             let id = self.state.node_named(&instance.node).map(|(id, _)| id);
-            let Some(own) = self.candidates.iter().find(|own| Some(own.node) == id) else { continue };
-            let obstacle =
-                reads::find_read_obstacle(&self.record, own.node, own.report).filter(|_| has_readers);
-            view.replication.read_obstacles.extend(obstacle.map(|it| (instance.node.clone(), it)));
-            if !own.is_expected {
+            let Some(own) = self.candidates.iter().find(|own| Some(own.node) == id && own.is_expected) else {
                 continue;
-            } else if self.tracking == ReplicaTracking::BuiltIn {
+            };
+            if self.tracking == ReplicaTracking::BuiltIn {
                 instance.promotion = Some(self.score_candidate(own, &instance.node));
             }
             // The state of an instance changes during its promotion, which the cluster database checks itself.
@@ -116,10 +114,11 @@ impl<'a> ReplicatedGroup<'a> {
             reports.extend(own.report.map(|report| (instance.node.clone(), report)));
         }
         self.describe_primary(view, &reports);
-        view.replication.problems = describe_problems(&reports, has_primary || self.follows_source());
-        if self.follows_source() {
-            self.describe_standby(&mut view.replication.problems, &reports);
-        }
+        view.replication.read_obstacles = self.find_read_obstacles();
+        view.replication.problems = match self.follows_source() {
+            true => self.describe_standby_problems(&reports),
+            false => describe_problems(&reports, has_primary),
+        };
         view.replication.replay_secs = reports
             .iter()
             .filter_map(|(node, report)| Some((node.clone(), estimate_replay_secs(report)?)))
@@ -131,7 +130,8 @@ impl<'a> ReplicatedGroup<'a> {
     }
 
     /// A group that follows an outside primary has no problem only while all its instances are seen to stream.
-    fn describe_standby(&self, problems: &mut Vec<String>, reports: &[(NodeName, &ReplicationReport)]) {
+    fn describe_standby_problems(&self, reports: &[(NodeName, &ReplicationReport)]) -> Vec<String> {
+        let mut problems = describe_problems(reports, true);
         let silent = self.candidates.iter().filter(|own| own.is_expected && own.report.is_none());
         problems
             .extend(silent.map(|own| format!("the replica on {} is starting", self.display_name(own.node))));
@@ -140,6 +140,18 @@ impl<'a> ReplicatedGroup<'a> {
             problems
                 .insert(0, format!("the outside primary is stopped; start it, or take over with {command}"));
         }
+        problems
+    }
+
+    fn find_read_obstacles(&self) -> BTreeMap<NodeName, ReadObstacle> {
+        if !self.spec.resources.iter().any(|resource| resource.kind.has(Feature::Postgresql)) {
+            return BTreeMap::new();
+        }
+        let of_instance = |own: &Candidate<'_>| {
+            let obstacle = reads::find_read_obstacle(&self.record, own.node, own.report)?;
+            Some((node_name(self.state, own.node)?, obstacle))
+        };
+        self.candidates.iter().filter_map(of_instance).collect()
     }
 
     fn score_candidate(&self, own: &Candidate<'_>, node: &NodeName) -> i32 {

@@ -31,14 +31,17 @@ fn documented_commands_parse() {
     let text: String = pages.chain([top.join("README.md")]).flat_map(std::fs::read_to_string).collect();
     let lines = text.split("```sh\n").skip(1).flat_map(|block| block.split("```").next().unwrap().lines());
     let commands = lines
-        .flat_map(|line| line.split("&& "))
+        .flat_map(|line| line.split("&&"))
         .filter_map(|line| line.trim().split(['#', '>', '<', '|', ';', '\\']).next());
     let commands: Vec<_> = commands.filter(|line| line.starts_with("steadfast ")).collect();
     let is_refused = |line: &&&str| {
         // Spaces inside quotes do not separate arguments.
         let parts = line.split(if line.contains('\'') { '\'' } else { '"' }).enumerate();
         let line: String = parts.map(|(index, part)| part.replace(' ', [" ", "_"][index % 2])).collect();
-        Cli::command().try_get_matches_from(line.split_whitespace()).is_err_and(|error| error.use_stderr())
+        // The name of a shell variable stands for its value.
+        Cli::command()
+            .try_get_matches_from(line.replace('$', "").split_whitespace())
+            .is_err_and(|error| error.use_stderr())
     };
     assert!(commands.len() > 50);
     assert_eq!(commands.iter().filter(is_refused).collect::<Vec<_>>(), [&""; 0]);

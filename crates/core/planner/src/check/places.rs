@@ -43,6 +43,7 @@ pub(super) fn check_placement(spec: &ClusterSpec, view: &View, plan: &Plan, viol
             };
             check_eligibility(spec, view, group, node, violations);
             check_colocation(spec, view, group, node, &places, violations);
+            violations.extend(check_read_source(view, group, &node.name, &places));
         }
     }
     check_capacity(spec, view, &places, violations);
@@ -208,6 +209,20 @@ fn rule_matches(spec: &ClusterSpec, view: &View, node: &NodeView, rule: &Rule) -
     (hour && day && date).then(|| rule.node.iter().all(|(key, condition)| condition.matches(value(key))))
 }
 
+/// Checks that a group with `reads_from` is placed with an instance of its database that may serve reads.
+fn check_read_source(
+    view: &View,
+    group: &GroupSpec,
+    node: &NodeName,
+    places: &Placements<'_>,
+) -> Option<String> {
+    let (database, at) = places.get_key_value(group.policy.reads_from.as_ref()?)?;
+    let obstacle = group_view(view, database).replication.read_obstacles.get(node).copied();
+    let is_readable =
+        obstacle != Some(crate::ReadObstacle::Unusable) && at.iter().any(|(other, _)| *other == node);
+    (!is_readable).then(|| format!("{} is placed on {node} without {database} (reads_from)", group.name))
+}
+
 /// Checks the `runs_with`, `never_with` and failure domain constraints of a group on a node.
 fn check_colocation(
     spec: &ClusterSpec,
@@ -232,15 +247,6 @@ fn check_colocation(
         if !at.iter().any(|(other, primary)| **other == node.name && (*primary || !target.primary)) {
             violations
                 .push(format!("{} is placed on {} without {target} (runs_with)", group.name, node.name));
-        }
-    }
-    if let Some((database, at)) = group.policy.reads_from.as_ref().and_then(|it| places.get_key_value(it)) {
-        let obstacle = group_view(view, database).replication.read_obstacles.get(&node.name).copied();
-        if obstacle == Some(crate::ReadObstacle::Unusable)
-            || !at.iter().any(|(other, _)| **other == node.name)
-        {
-            violations
-                .push(format!("{} is placed on {} without {database} (reads_from)", group.name, node.name));
         }
     }
     for target in &group.policy.never_with {

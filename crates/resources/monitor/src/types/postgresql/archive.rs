@@ -11,6 +11,7 @@ use super::control_data::ControlData;
 use super::host::Host;
 use super::server::Server;
 
+use model::NodeId;
 use model::stored::{Lineage, LogPosition};
 use resource_api::replication::ReplicationView;
 use std::path::Path;
@@ -142,16 +143,7 @@ pub(super) async fn maintain_archive(
             Progress::remove(dir)?;
             return Ok((archive_files::settle_marks(dir, 0, segment_bytes)?, false));
         }
-        let known = Progress::read(dir)?;
-        let archived = known.and_then(|known| common_offset(&own_lineage, known.position)).max(announced);
-        let is_inheriting = known.is_none_or(|known| known.archiver != Some(me));
-        let has_new_marks = match archived {
-            Some(offset) if is_inheriting => {
-                archive_files::inherit_segments(dir, &own_lineage, offset, segment_bytes).map(|()| true)?
-            }
-            Some(offset) => archive_files::mark_own_segments(dir, &own_lineage, offset, segment_bytes)?,
-            None => is_inheriting,
-        };
+        let has_new_marks = mark_earlier_segments(dir, me, &own_lineage, announced, segment_bytes)?;
         let waiting = archive_files::settle_marks(dir, announced.unwrap_or(0), segment_bytes)?;
         let offset = waiting.unwrap_or(flushed - flushed % segment_bytes);
         Progress { position: LogPosition { timeline: own_lineage.timeline, offset }, archiver: Some(me) }
@@ -179,6 +171,25 @@ pub(super) async fn maintain_archive(
     problem
         .filter(|_| since.is_some_and(|since| since.elapsed() >= REPORT_DELAY))
         .map_or(Ok(()), |text| Err(failed(text)))
+}
+
+/// Marks the segments of earlier timelines that the archive may lack. Returns whether the archiver may have new work.
+fn mark_earlier_segments(
+    dir: &Path,
+    me: NodeId,
+    lineage: &Lineage,
+    announced: Option<u64>,
+    segment_bytes: u64,
+) -> std::io::Result<bool> {
+    let known = Progress::read(dir)?;
+    let is_inheriting = known.is_none_or(|known| known.archiver != Some(me));
+    match known.and_then(|known| common_offset(lineage, known.position)).max(announced) {
+        Some(offset) if is_inheriting => {
+            archive_files::inherit_segments(dir, lineage, offset, segment_bytes).map(|()| true)
+        }
+        Some(offset) => archive_files::mark_own_segments(dir, lineage, offset, segment_bytes),
+        None => Ok(is_inheriting),
+    }
 }
 
 /// Collects the result of the task that reads the archive, and starts it when it is due. Returns whether it has
