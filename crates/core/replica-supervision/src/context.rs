@@ -22,6 +22,17 @@ pub struct Context<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upstream(pub String);
 
+/// The effect of the parameter `source`, which names a primary outside the cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum OutsideSource {
+    #[default]
+    Unset,
+    /// The group follows that primary, because it has had none of its own yet.
+    Followed,
+    /// The group has had its own primary.
+    Ignored,
+}
+
 /// The parameters of the resource, and the names for messages.
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
@@ -33,10 +44,7 @@ pub struct Settings {
     pub is_strict: bool,
     /// How long a primary may fail to serve clients before a replica takes over.
     pub service_timeout: Duration,
-    /// The group follows a primary outside the cluster, because it has had none of its own yet.
-    pub has_outside_source: bool,
-    /// The parameter `source` is set, whether or not it still has an effect.
-    pub has_source_parameter: bool,
+    pub outside_source: OutsideSource,
     /// The connection to the primary that a standby can follow now.
     pub upstream: Option<Upstream>,
 }
@@ -85,9 +93,13 @@ impl Context<'_> {
         self.view.record.in_sync.contains(&self.view.me)
     }
 
+    pub(crate) fn follows_outside_source(&self) -> bool {
+        self.settings.outside_source == OutsideSource::Followed
+    }
+
     /// Whether a new clone has a primary to copy, inside or outside the cluster.
     pub(crate) fn has_clone_source(&self) -> bool {
-        self.view.source().is_some() || self.settings.has_outside_source
+        self.view.source().is_some() || self.follows_outside_source()
     }
 
     /// Data is replaced only from a running primary, and only outside the in-sync set (rules 6 and 8).

@@ -60,7 +60,7 @@ impl Data {
         if !matches!(contents, Contents::Database | Contents::HalfRewound) {
             self.replacement = None;
             return Ok(Replacement::None);
-        } else if require_fact(&facts.source, Query::Source { offset: 0 })?.is_err() {
+        } else if require_fact(&facts.clone_source, Query::CloneSource)?.is_err() {
             self.replacement_due = cx.now.plus(REPLACEMENT_RETRY_DELAY);
             return Ok(Replacement::None);
         }
@@ -80,7 +80,7 @@ impl Data {
         end: LogPosition,
     ) -> Decision {
         let (record, follow) = (&cx.view.record, Action::Follow(cx.settings.upstream.clone()));
-        if cx.settings.has_outside_source {
+        if cx.follows_outside_source() {
             return take_action(follow);
         } else if cx.view.source().is_none() {
             return Ok(());

@@ -36,7 +36,7 @@ mod tests;
 mod upkeep;
 
 pub use action::{Action, Effect, Ending, Instruction, StartMode, StartOptions, Urgency};
-pub use context::{Context, Probe, Serving, Settings, Upstream, Vitals};
+pub use context::{Context, OutsideSource, Probe, Serving, Settings, Upstream, Vitals};
 pub use progress::Progress;
 pub use query::{
     Activity, Contents, Control, Database, Duty, Findings, Markers, Observation, PendingRestart,

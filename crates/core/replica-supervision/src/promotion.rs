@@ -175,7 +175,7 @@ fn has_consent(cx: &Context<'_>) -> bool {
 pub(crate) fn check_consent(cx: &Context<'_>, facts: &Facts) -> Decision {
     if !has_consent(cx) && require_fact(&facts.markers, Query::Markers)?.is_restored {
         fail_resource("a restored backup is promoted only with `steadfast group promote`")
-    } else if cx.settings.has_outside_source && cx.view.record.consent != Some(cx.view.me) {
+    } else if cx.follows_outside_source() && cx.view.record.consent != Some(cx.view.me) {
         fail_resource("a copy of an outside primary is promoted only with `steadfast group promote`")
     } else {
         Ok(())

@@ -41,6 +41,7 @@ pub enum Query {
     Source {
         offset: u64,
     },
+    CloneSource,
     ReplayBlocker,
     Primary,
     /// Maintains the objects and the settings of the server.
@@ -89,6 +90,8 @@ observations! {
     Position(LogPosition) in position,
     /// Fails unless the primary of the group's database answers.
     Source(Result<SourceFacts, Outcome>) in source,
+    /// Fails unless the primary that a new clone would copy answers, inside or outside the cluster.
+    CloneSource(Result<(), Outcome>) in clone_source,
     ReplayBlocker(Option<ReplayBlocker>) in replay_blocker,
     Primary(PrimaryStatus) in primary,
     Upkeep(Findings) in upkeep,

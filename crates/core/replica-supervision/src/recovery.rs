@@ -156,7 +156,7 @@ fn complete_copy(cx: &Context<'_>, facts: &Facts) -> Decision {
         if choose_repair(&cx.view.record, cx.view.me, reached) != Repair::NotNeeded {
             return replace_data(facts, "it is an incomplete copy of another timeline");
         }
-    } else if !cx.settings.has_outside_source {
+    } else if !cx.follows_outside_source() {
         return Ok(());
     }
     take_action(Action::Follow(cx.settings.upstream.clone()))

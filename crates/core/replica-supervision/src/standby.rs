@@ -190,7 +190,7 @@ impl Standby {
             return Ok(());
         };
         let waited = cx.now.since(*since).min(self.replayed.stall_duration(cx.now));
-        if waited < STREAMING_TIMEOUT || cx.settings.has_outside_source {
+        if waited < STREAMING_TIMEOUT || cx.follows_outside_source() {
             return Ok(());
         }
         let may_get_log = self.archive_wait.counter().is_some();

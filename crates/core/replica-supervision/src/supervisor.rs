@@ -243,9 +243,9 @@ impl Supervisor {
     fn is_allowed(&self, cx: &Context<'_>, action: &Action) -> bool {
         let claim = self.promotion.as_ref().and_then(|promotion| promotion.claim);
         match action {
-            Action::SetAside(_) if cx.settings.has_outside_source => self.data.replacement.is_some(),
+            Action::SetAside(_) if cx.follows_outside_source() => self.data.replacement.is_some(),
             Action::SetAside(_) | Action::Rewind { .. } => cx.may_replace_data() && !self.state.is_primary(),
-            Action::Clone { .. } => cx.may_replace_data() || cx.settings.has_outside_source,
+            Action::Clone { .. } => cx.may_replace_data() || cx.follows_outside_source(),
             Action::Follow(Some(_)) => self.standby.link == Link::Detached,
             Action::Start(options) if options.mode == StartMode::Primary => cx.view.is_primary(),
             Action::Initialize | Action::Request(ReplicaChange::Promote { .. }) => self.promotion.is_some(),
@@ -285,6 +285,7 @@ impl Supervisor {
 
     fn finish_stage(&mut self) {
         self.step.facts.source = None;
+        self.step.facts.clone_source = None;
         match self.step.stage {
             Stage::Process => self.step.stage = Stage::Role,
             Stage::Role => self.step.stage = Stage::Upkeep,

@@ -30,7 +30,7 @@ struct Instance {
     activity: Activity,
     timeline: u64,
     has_primary_log: bool,
-    has_outside_source: bool,
+    outside_source: OutsideSource,
     is_promoting: bool,
     /// The actions so far, each with its time in seconds.
     actions: Vec<(u64, Action)>,
@@ -78,7 +78,7 @@ impl Instance {
             activity: Activity::Sleeping,
             timeline: 1,
             has_primary_log: true,
-            has_outside_source: false,
+            outside_source: OutsideSource::Unset,
             is_promoting: false,
             actions: Vec::new(),
             report: ReplicationReport::default(),
@@ -117,6 +117,7 @@ impl Instance {
             Query::Source { .. } => {
                 Observation::Source(Ok(SourceFacts { has_checkpoint: true, has_log: self.has_primary_log }))
             }
+            Query::CloneSource => Observation::CloneSource(Ok(())),
             Query::ReplayBlocker => Observation::ReplayBlocker(None),
             Query::Primary => {
                 let (awaited, replicas) = (Some(vec![OTHER]), [(OTHER, 0)].into());
@@ -182,8 +183,9 @@ impl Instance {
             node: "n1".to_owned(),
             synchronous_replicas: 1,
             service_timeout: Duration::from_secs(15),
-            has_outside_source: self.has_outside_source,
-            upstream: (view.source().is_some() || self.has_outside_source).then(|| Upstream("n2".to_owned())),
+            outside_source: self.outside_source,
+            upstream: (view.source().is_some() || self.outside_source == OutsideSource::Followed)
+                .then(|| Upstream("n2".to_owned())),
             ..Settings::default()
         };
         let cx = &Context { now: self.now, view, settings, vitals };
@@ -285,8 +287,9 @@ fn recovery_of_the_only_primary_is_ended_only_without_progress() {
 #[test]
 fn replica_whose_database_fails_says_so_and_names_the_remedy() {
     let mut replica = Instance::new(Role::Replica);
+    replica.streamed = Some(100);
     replica.vitals.probe = Probe::Failed("no locale".to_owned());
-    replica.run(14).unwrap();
+    replica.run(100).unwrap();
     assert_eq!(
         replica.problem(),
         "no locale; if its data is damaged, run `steadfast group reclone db --on n1`"
@@ -424,7 +427,7 @@ fn backup_that_does_not_stream_is_replaced_with_a_copy_of_the_primary() {
 fn copy_of_an_outside_primary_is_replaced_only_on_request() {
     let mut copy = Instance::new(Role::Replica);
     (copy.view.record, copy.view.designated) = (ReplicaRecord::default(), None);
-    (copy.has_outside_source, copy.has_primary_log) = (true, false);
+    (copy.outside_source, copy.has_primary_log) = (OutsideSource::Followed, false);
     copy.run(100).unwrap();
     assert!(!copy.has_set_aside());
     copy.supervisor.request_clone();

@@ -24,7 +24,8 @@ pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut F
     let advice = "; put resources that belong together in one group";
     CycleReporter { groups, kinds: &[runs], kinds_min: 1, what, advice }.report(findings);
     let what = "none of these groups can start first";
-    let advice = "; set `runs_with` on the group that starts later, not on the one that starts first";
+    let advice =
+        "; set `runs_with` or `reads_from` on the group that starts later, not on the one that starts first";
     CycleReporter { groups, kinds: &[starts, runs, reads], kinds_min: 2, what, advice }.report(findings);
 }
 

@@ -22,7 +22,7 @@ pub(super) fn create_step_report(supervisor: &Supervisor, cx: &Context<'_>) -> D
         report.state = ReplicationState::Idle;
         report.problem = Some(problem.to_owned());
     }
-    report.source = cx.settings.has_outside_source.then_some(match report.state {
+    report.source = cx.follows_outside_source().then_some(match report.state {
         ReplicationState::Streaming => SourceState::Running,
         ReplicationState::Disconnected if standby.source.is_stopped(cx.now) => SourceState::Stopped,
         _ => SourceState::Unknown,

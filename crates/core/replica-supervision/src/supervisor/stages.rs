@@ -3,7 +3,7 @@
 use super::report::create_step_report;
 use super::{Stage, Supervisor};
 use crate::action::{Action, Ending, Urgency};
-use crate::context::Context;
+use crate::context::{Context, OutsideSource};
 use crate::data::{Data, Replacement, replace_data};
 use crate::decision::{Decision, Need, fail_resource, report_problem, require_fact, take_action};
 use crate::launch::start_restore;
@@ -101,11 +101,12 @@ impl Supervisor {
                     "{dir} is not empty and is not a data directory; move its files away"
                 ));
             }
-            Contents::Empty if cx.may_replace_data() || cx.settings.has_outside_source => {
+            Contents::Empty if cx.may_replace_data() || cx.follows_outside_source() => {
                 return take_action(Action::Clone { may_use_backup: !self.data.is_from_backup });
             }
             Contents::Empty => {
-                let is_source_ignored = cx.settings.has_source_parameter && cx.view.source().is_none();
+                let is_source_ignored =
+                    cx.settings.outside_source == OutsideSource::Ignored && cx.view.source().is_none();
                 (ReplicationState::Empty, is_source_ignored.then(|| IGNORED_SOURCE.to_owned()))
             }
             Contents::HalfRewound if cx.may_replace_data() => {
@@ -116,7 +117,7 @@ impl Supervisor {
                 let database = self.launch.require_database(facts)?;
                 let (own, recorded) = (&database.control.identity, cx.view.record.identity.as_ref());
                 start_restore(cx, database)?;
-                if cx.settings.has_outside_source || recorded == Some(own) {
+                if cx.follows_outside_source() || recorded == Some(own) {
                     return self.launch.start_standby(cx, facts, &database.control);
                 } else if let Some(obstacle) = &database.adoption_obstacle {
                     return Err(Need::Report(obstacle.clone().into()));

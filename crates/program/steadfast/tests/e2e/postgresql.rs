@@ -8,6 +8,7 @@ mod failover;
 mod logical_slots;
 mod major_upgrade;
 mod migration;
+mod newer_version;
 mod os_update;
 mod pgbackrest;
 mod reads;

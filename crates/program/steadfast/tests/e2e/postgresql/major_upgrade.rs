@@ -1,11 +1,10 @@
 //! Runs the commands of docs/postgresql-upgrade.md, from the distribution's PostgreSQL to the newest one in
 //! `STEADFAST_POSTGRESQL_BINS`.
 
+use super::newer_version::NewerVersion;
 use super::{DATA_DIR, Shop, configuration, power_on};
 use crate::e2e::cluster::{CommandOutput, Node, eventually};
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Instant;
 
 const PAGE: &str = include_str!("../../../../../../docs/postgresql-upgrade.md");
@@ -26,19 +25,6 @@ fn commands_after(heading: &str) -> &'static str {
     block.split_once("```").expect("the block ends").0
 }
 
-fn read_major_version(bin_dir: &Path) -> u32 {
-    let output = Command::new(bin_dir.join("postgres")).arg("--version").output().unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
-    let (_, version) = text.split_once("(PostgreSQL) ").expect("the program prints its version");
-    version.split(|c: char| !c.is_ascii_digit()).next().unwrap().parse().unwrap()
-}
-
-/// The newest listed version, and its `bin` directory.
-fn find_newest_version() -> Option<(u32, PathBuf)> {
-    let listed = std::env::var_os("STEADFAST_POSTGRESQL_BINS")?;
-    std::env::split_paths(&listed).map(|dir| (read_major_version(&dir), dir)).max()
-}
-
 /// A protected database of the old version, on nodes that also have the new one.
 struct Upgrade {
     shop: Shop,
@@ -49,10 +35,7 @@ struct Upgrade {
 impl Upgrade {
     /// Returns `None` if the test is skipped.
     fn prepare(test: &str) -> Option<Self> {
-        let Some((new_version, bin_dir)) = find_newest_version() else {
-            lab::skip(test, "STEADFAST_POSTGRESQL_BINS names no other versions of PostgreSQL");
-            return None;
-        };
+        let newer = NewerVersion::find_or_skip(test)?;
         let shop = Shop::form(test, 2)?;
         for node in shop.instance_nodes() {
             node.sh("install -d -o postgres /run/postgresql");
@@ -61,18 +44,13 @@ impl Upgrade {
         }
         shop.start_database("");
         let old_version = shop.major_version();
-        if new_version <= old_version {
-            lab::skip(test, "STEADFAST_POSTGRESQL_BINS names no newer version than the distribution's");
-            return None;
-        }
         // Not earlier, because the cluster initializes a database with the newest version that is installed.
-        let (from, to) = (bin_dir.display(), format!("/usr/lib/postgresql/{new_version}"));
         for node in shop.instance_nodes() {
-            node.sh(&format!("mkdir {to}; cd {from}/..; cp -a bin lib share {to}"));
+            newer.install_on(node);
         }
         shop.query("ALTER TABLE paid ADD written_by text DEFAULT current_setting('server_version')").unwrap();
         shop.assert_no_row_is_lost();
-        Some(Self { shop, old_version, new_version })
+        Some(Self { shop, old_version, new_version: newer.major })
     }
 
     /// Runs `commands` in a shell that has the definitions of the page's first step.

@@ -1,6 +1,7 @@
 //! A group that follows a primary outside the cluster, and takes its place.
 // needs-packages-full: patroni, etcd-server, python3-etcd
 
+use super::newer_version::NewerVersion;
 use super::{Shop, configuration, for_each_version, kept_dirs, run_as_postgres};
 use crate::e2e::cluster::{Node, eventually};
 
@@ -43,6 +44,19 @@ fn control_source(source: Node<'_>, action: &str) {
     run_as_postgres(source, &format!("pg_ctl -D /tmp/old -l /tmp/log -o '-k /tmp -h 0.0.0.0' {action}"));
 }
 
+fn create_source(source: Node<'_>) {
+    run_as_postgres(
+        source,
+        "initdb --no-sync -D /tmp/old; echo host replication all all scram-sha-256 >>/tmp/old/pg_hba.conf",
+    );
+    control_source(source, "start");
+    source.write_file(
+        "/tmp/setup.sql",
+        format!("CREATE ROLE replicator LOGIN REPLICATION PASSWORD $${PASSWORD}$$; {CREATE_TABLE}"),
+    );
+    run_as_postgres(source, "psql -h /tmp -Xf /tmp/setup.sql");
+}
+
 /// A WAL receiver reports that it streams as soon as it has logged in, but a shutdown serves only those that do.
 fn stop_source_once_both_stream(shop: &Shop, source: Node<'_>) {
     let count = "psql -h /tmp -XAtc \"SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'\"";
@@ -56,16 +70,7 @@ fn stop_source_once_both_stream(shop: &Shop, source: Node<'_>) {
 fn copy_is_promoted_only_after_a_clean_shutdown_of_its_source() {
     for_each_version(test_name!(), |shop| {
         let [n1, _, source] = shop.cluster.all();
-        run_as_postgres(
-            source,
-            "initdb --no-sync -D /tmp/old; echo host replication all all scram-sha-256 >>/tmp/old/pg_hba.conf",
-        );
-        control_source(source, "start");
-        source.write_file(
-            "/tmp/setup.sql",
-            format!("CREATE ROLE replicator LOGIN REPLICATION PASSWORD $${PASSWORD}$$; {CREATE_TABLE}"),
-        );
-        run_as_postgres(source, "psql -h /tmp -Xf /tmp/setup.sql");
+        create_source(source);
         set_password(shop, "mistyped");
         follow(shop, "'10.99.0.3:5432'");
         shop.wait_for_text("password authentication failed");
@@ -106,6 +111,28 @@ fn copy_is_promoted_only_after_a_clean_shutdown_of_its_source() {
         stop_source_once_both_stream(shop, source);
         assert_promotion_loses_nothing(shop);
     });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn older_source_is_followed_although_its_first_host_drops_packets() {
+    let Some(newer) = NewerVersion::find_or_skip(test_name!()) else { return };
+    let Some(shop) = Shop::form(test_name!(), 2) else { return };
+    let [n1, n2, source] = shop.cluster.all();
+    newer.install_on(n1);
+    newer.install_on(n2);
+    create_source(source);
+    source.sh("nft add table inet t; nft add chain inet t in '{ type filter hook input priority 0; }'
+               nft add rule inet t in tcp dport 5433 drop");
+    set_password(&shop, PASSWORD);
+    follow(&shop, "'10.99.0.3:5433', '10.99.0.3:5432'");
+    wait_for_source(&shop, "running");
+    insert_outside(&shop, 5432);
+
+    source.sh("nft delete table inet t");
+    stop_source_once_both_stream(&shop, source);
+    assert_promotion_loses_nothing(&shop);
+    assert!(shop.major_version() < newer.major);
 }
 
 /// Starts a member of a Patroni cluster on the third host.

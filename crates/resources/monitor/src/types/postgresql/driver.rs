@@ -24,8 +24,8 @@ use model::Moment;
 use model::stored::ReplicationState;
 use nonpoison::Mutex;
 use replica_supervision::{
-    Action, Context, Database, Effect, Ending, Instruction, Observation, Process, Query, ServerState,
-    Serving, Settings, StartOptions, Supervisor, Upstream, Urgency, Vitals,
+    Action, Context, Database, Effect, Ending, Instruction, Observation, OutsideSource, Process, Query,
+    ServerState, Serving, Settings, StartOptions, Supervisor, Upstream, Urgency, Vitals,
 };
 use resource_api::Role;
 use resource_api::replication::{CLONE_REQUEST_SUBJECT, ReplicationView};
@@ -201,8 +201,11 @@ impl Driver {
             synchronous_replicas,
             is_strict,
             service_timeout,
-            has_outside_source: self.server.outside_source(view).is_some(),
-            has_source_parameter: self.server.spec.source.is_some(),
+            outside_source: match self.server.outside_source(view) {
+                Some(_) => OutsideSource::Followed,
+                None if self.server.spec.source.is_some() => OutsideSource::Ignored,
+                None => OutsideSource::Unset,
+            },
             upstream: standby::find_upstream(&self.server, view),
         }
     }
@@ -271,6 +274,7 @@ impl Driver {
             Query::Standby => self.observe_standby(view).await?,
             Query::Position { known } => Observation::Position(standby::find_position(server, known).await?),
             Query::Source { offset } => Observation::Source(remote::ask_primary(server, view, offset).await),
+            Query::CloneSource => Observation::CloneSource(remote::check_clone_source(server, view).await),
             Query::ReplayBlocker => Observation::ReplayBlocker(replay::find_replay_blocker(server).await?),
             Query::Primary => Observation::Primary(
                 upkeep.primary.read_status(server, view, &watches.flush, &upkeep.logical_slots).await?,

@@ -50,17 +50,20 @@ pub(super) async fn query_primary(server: &Server, view: &ReplicationView, sql: 
     Ok(output.lines().last().unwrap_or_default().to_owned())
 }
 
+/// Fails unless the primary that a clone would copy answers.
+pub(super) async fn check_clone_source(server: &Server, view: &ReplicationView) -> Attempt<()> {
+    match server.outside_source(view) {
+        Some(source) => source.connect_to_primary(server).await,
+        None => ask_primary(server, view, 0).await.map(drop),
+    }
+}
+
 /// Queries the primary, and verifies that it is the primary of the group's database.
 pub(super) async fn ask_primary(
     server: &Server,
     view: &ReplicationView,
     offset: u64,
 ) -> Attempt<SourceFacts> {
-    if let Some(source) = server.outside_source(view) {
-        // Only a new clone depends on this answer.
-        source.connect_to_primary(server).await?;
-        return Ok(SourceFacts { has_checkpoint: true, has_log: true });
-    }
     let sql = format!(
         "SELECT (pg_control_system()).system_identifier, (pg_control_checkpoint()).timeline_id, \
              (SELECT min(right(name, 16) COLLATE \"C\") FROM pg_ls_waldir() WHERE length(name) = 24) \

@@ -162,6 +162,7 @@ impl World {
                 let answer = self.ask_primary(node, asset, view);
                 Observation::Source(answer.map(|_| SourceFacts { has_checkpoint: true, has_log }))
             }
+            Query::CloneSource => Observation::CloneSource(self.ask_primary(node, asset, view).map(drop)),
             // The other queries need a connection.
             _ if server.phase != Phase::Accepting => return Err(failed("the server closed the connection")),
             Query::Standby => Observation::Standby(self.read_standby(node, asset, activity)?),
