@@ -1,7 +1,7 @@
 //! Rules that no compiler checks: sizes, file headers, leftovers. The lists of exceptions are ratchets: an entry that is
 //! no longer needed fails the test too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::common::{read, sources, written_files};
@@ -26,6 +26,18 @@ const LONG_FUNCTIONS: [(&str, &str); 5] = [
     ("effects.rs", "apply_effect"),
     ("group_steps.rs", "add_start_steps"),
     ("group_steps.rs", "add_stop_steps"),
+];
+
+/// A type whose methods are spread over more files has state that should be divided.
+const FILES_PER_TYPE_MAX: usize = 8;
+
+/// Types that still exceed [`FILES_PER_TYPE_MAX`]: the crate, the type and its number of files, which may only fall.
+const WIDE_TYPES: [(&str, &str, usize); 5] = [
+    ("chaos", "Run", 11),
+    ("importer", "Translation", 19),
+    ("lab", "Host", 10),
+    ("model", "ResourceSpec", 12),
+    ("node-runtime", "LocalMember", 9),
 ];
 
 /// Markers of unfinished work. Assembled at run time, so that this file does not contain them.
@@ -77,6 +89,45 @@ fn functions_stay_within_the_line_limit() {
     let allowed = LONG_FUNCTIONS.iter().map(|(file, name)| ((*file).to_owned(), (*name).to_owned()));
     let allowed: BTreeSet<_> = allowed.collect();
     assert_eq!(long, allowed, "left: longer than {FUNCTION_LINES_MAX} lines, right: LONG_FUNCTIONS");
+}
+
+#[test]
+fn methods_of_a_type_stay_within_the_file_limit() {
+    let mut counts: BTreeMap<(String, String), usize> = BTreeMap::new();
+    for path in product_files() {
+        let package = path.iter().take_while(|part| *part != "src").last().expect("a source is in a package");
+        let text = read(&path);
+        for name in product(&text).filter_map(implemented_type).collect::<BTreeSet<_>>() {
+            *counts.entry((package.to_string_lossy().into_owned(), name.to_owned())).or_default() += 1;
+        }
+    }
+    let wide = counts.iter().filter(|(_, count)| **count > FILES_PER_TYPE_MAX);
+    let wide: Vec<_> =
+        wide.map(|((package, name), count)| (package.as_str(), name.as_str(), *count)).collect();
+    assert_eq!(
+        wide, WIDE_TYPES,
+        "left: implemented in more than {FILES_PER_TYPE_MAX} files, right: WIDE_TYPES"
+    );
+}
+
+/// The type whose inherent methods begin at this line.
+fn implemented_type(line: &str) -> Option<&str> {
+    let header = line.strip_prefix("impl").filter(|header| !header.contains(" for "))?;
+    let path = match header.strip_prefix(' ') {
+        Some(path) => path,
+        None => header.strip_prefix('<')?.split_once("> ")?.1,
+    };
+    path.split(['<', ' ']).next()?.rsplit("::").next()
+}
+
+#[test]
+fn inherent_implementations_are_recognized() {
+    for line in
+        ["impl Runner {", "impl super::Runner {", "impl Runner<'_> {", "impl<'r, T: Send> Runner<'r, T> {"]
+    {
+        assert_eq!(implemented_type(line), Some("Runner"), "{line}");
+    }
+    assert_eq!(implemented_type("impl Default for Runner {"), None);
 }
 
 /// Name and length of each function, in text as rustfmt leaves it: a function ends at the first

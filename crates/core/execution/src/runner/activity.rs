@@ -1,35 +1,27 @@
 //! The state of this node with respect to a group, which decides the hooks that run.
 
-use super::Runner;
-use super::local::{LocalResource, Phase};
+use super::local_group::LocalGroup;
+use model::NodeName;
 use model::desired::{ClusterSpec, Effect, GroupSpec, HookState, Rule, TimeWindow};
-use model::{GroupName, NodeName};
 use planner::State;
 use std::collections::BTreeMap;
 
-impl Runner {
-    /// Whether a group is online here, and primary if it has primaries. Returns `None` while the group is being probed,
-    /// started or stopped.
-    pub fn is_active(&self, group: &GroupName) -> Option<bool> {
-        let local = self.groups.get(group)?;
-        let any = |test: fn(&LocalResource) -> bool| local.resources.values().any(test);
-        if any(|resource| resource.state == State::Unknown) {
-            return None;
-        }
-        let is_replica = local.spec.as_ref()?.has_primaries() && !local.primary;
-        let is_open = local.opened.is_some_and(|opened| opened.phase == Phase::Open);
-        let is_stuck = !is_open && any(|resource| resource.state == State::StopFailed);
-        if is_replica || is_stuck || !any(|resource| resource.state.may_run()) {
-            return Some(false);
-        }
-        let is_incomplete = any(|resource| !resource.state.is_serving() && !resource.spec.policy.optional);
-        (is_open && !is_incomplete).then_some(true)
+/// See [`super::Runner::is_active`].
+pub(super) fn is_active(local: &LocalGroup) -> Option<bool> {
+    if local.has_state(State::Unknown) {
+        return None;
     }
+    let is_replica = local.spec.as_ref()?.has_primaries() && !local.primary;
+    let is_open = local.phase().is_open();
+    let is_stuck = !is_open && local.has_state(State::StopFailed);
+    if is_replica || is_stuck || !local.may_run() {
+        return Some(false);
+    }
+    (is_open && runs_required_resources(local)).then_some(true)
+}
 
-    /// Whether no resource of a group may be running here. The group need not be configured any more.
-    pub fn is_stopped(&self, group: &GroupName) -> bool {
-        self.groups.get(group).is_none_or(|local| local.resources.values().all(|it| !it.state.may_run()))
-    }
+pub(super) fn runs_required_resources(local: &LocalGroup) -> bool {
+    local.resources.values().all(|resource| resource.state().is_serving() || resource.spec.policy.optional)
 }
 
 /// The state of a running node on which a group is not active, given the attributes that were set at run time. Returns

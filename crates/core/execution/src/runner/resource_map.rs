@@ -3,7 +3,7 @@
 //! A B-tree allocates room for eleven values at once. Most groups have few resources, and the state of each is large,
 //! so the values are boxed.
 
-use super::local::LocalResource;
+use super::local_resource::LocalResource;
 use model::ResourceName;
 use std::collections::BTreeMap;
 

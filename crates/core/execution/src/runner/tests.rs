@@ -15,10 +15,14 @@ mod shutdown;
 mod virtual_ips;
 
 use super::*;
+use crate::order::Order;
+use lease::GroupGeneration;
 use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy, Value};
 use model::stored::LeaseGrant;
 use model::{ResourceName, TypeName};
+use planner::Action;
 use planner::State;
+use resource_api::Instance;
 use resource_api::{Failure, Outcome};
 
 /// A runner in a simulated node. Monitor calls stay pending until the test completes them.

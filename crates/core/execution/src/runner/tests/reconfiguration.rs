@@ -310,7 +310,7 @@ fn stopped_resource_that_is_removed_during_a_check_is_unregistered_afterwards() 
     node.runner.call_monitor(&group("web"), &resource("old"), Verb::Validate);
     node.apply_ownership(2, &spec(&[]), None);
     assert_eq!(node.finish_call(&Outcome::done()), "validate old");
-    assert_eq!(node.runner.groups[&group("web")].resources.len(), 0, "it would block every promotion");
+    assert_eq!(node.runner.resource_states(&group("web")).len(), 0, "it would block every promotion");
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn exit_during_shutdown_is_not_failure() {
 fn nothing_is_started_during_shutdown() {
     let mut node = TestNode::running(&spec(&[("d", "dummy")]));
     node.runner.begin_shutdown();
-    let generation = node.runner.held[&group("web")].0;
+    let generation = node.runner.ownerships.generation(&group("web")).unwrap().0;
     node.order(Action::Stop, Some("d"), generation).unwrap();
     assert!(node.runner.is_stopping());
     node.finish_call(&Outcome::done());

@@ -1,0 +1,108 @@
+//! The dependencies between the resources of a group: the order of their stops, and what a check of one may need.
+
+use super::local_resource::LocalResource;
+use super::resource_map::ResourceMap;
+use model::ResourceName;
+use model::catalogue::Feature;
+use model::desired::{GroupSpec, ResourceSpec};
+use planner::State;
+
+pub(super) fn is_virtual_ip(spec: &ResourceSpec) -> bool {
+    spec.kind.has(Feature::VirtualIp)
+}
+
+pub(super) fn set_implicit_dependencies(resources: &mut ResourceMap, spec: &GroupSpec) {
+    let order = spec.start_order();
+    for item in &spec.resources {
+        if let Some(resource) = resources.get_mut(&item.name) {
+            let implied = order.implied_order(item);
+            resource.implicit_dependencies =
+                implied.required.into_iter().chain(implied.ordered).cloned().collect();
+        }
+    }
+}
+
+/// Whether `resource` depends on `other`, explicitly or implicitly, and so must be stopped before it.
+fn depends_on(resource: &LocalResource, other: &ResourceName) -> bool {
+    resource.implicit_dependencies.contains(other)
+        || resource.spec.depends_on.iter().any(|any| any.names().contains(other))
+}
+
+/// The resources that can be stopped now: they may be running, are not stopping, and have no running dependent.
+pub(super) fn next_to_stop(resources: &ResourceMap) -> Vec<ResourceName> {
+    let is_needed = |name: &ResourceName| {
+        resources.iter().any(|(other, resource)| {
+            other != name
+                && resource.state().may_run()
+                && resource.state() != State::StopFailed
+                && depends_on(resource, name)
+        })
+    };
+    let can_stop = |resource: &LocalResource| {
+        resource.state().may_run() && !matches!(resource.state(), State::Stopping | State::StopFailed)
+    };
+    let next = resources.iter().filter(|(name, resource)| can_stop(resource) && !is_needed(name));
+    next.map(|(name, _)| name.clone()).collect()
+}
+
+/// The order in which the resources are stopped. The resources of one inner list are stopped in parallel.
+pub(super) fn stop_order(resources: &ResourceMap) -> Vec<Vec<ResourceName>> {
+    let mut left: Vec<&ResourceName> = resources.keys().collect();
+    let mut order = Vec::new();
+    while !left.is_empty() {
+        let needed = |name: &ResourceName| {
+            let others = left.iter().filter(|other| **other != name);
+            others.filter_map(|other| resources.get(other)).any(|other| depends_on(other, name))
+        };
+        let (first, rest): (Vec<_>, Vec<_>) = left.iter().partition(|name| !needed(name));
+        // A dependency cycle, which the planner breaks at some point. Stop the remaining resources in parallel.
+        let (first, rest) = if first.is_empty() { (rest, Vec::new()) } else { (first, rest) };
+        order.push(first.into_iter().cloned().collect());
+        left = rest;
+    }
+    order
+}
+
+/// The resources that this one may need: the rest of the group, except for its own direct and indirect dependents.
+fn possible_dependencies<'a>(
+    resources: &'a ResourceMap,
+    name: &ResourceName,
+) -> impl Iterator<Item = &'a LocalResource> + use<'a> {
+    let mut dependents = vec![name.clone()];
+    let mut next = 0;
+    while let Some(needed) = dependents.get(next).cloned() {
+        let needing = resources.iter().filter(|(other, resource)| {
+            !dependents.contains(other)
+                && resource.spec.depends_on.iter().any(|any| any.names().contains(&needed))
+        });
+        let needing: Vec<ResourceName> = needing.map(|(other, _)| other.clone()).collect();
+        dependents.extend(needing);
+        next += 1;
+    }
+    // An address needs no disk, no other address, and no resource that implicitly depends on it.
+    let address = resources.get(name).is_some_and(|own| is_virtual_ip(&own.spec)).then(|| name.clone());
+    // A load balancer probe needs only its port, and provides nothing that another resource could need.
+    let is_probe = resources.get(name).is_some_and(|own| own.spec.is_load_balancer_probe());
+    let is_unrelated = move |resource: &&LocalResource| {
+        is_probe
+            || resource.spec.is_load_balancer_probe()
+            || address.as_ref().is_some_and(|address| {
+                is_virtual_ip(&resource.spec)
+                    || resource.spec.kind.has(Feature::PhysicalDisk)
+                    || resource.implicit_dependencies.contains(address)
+            })
+    };
+    let others =
+        resources.iter().filter(move |(other, _)| !dependents.contains(other)).map(|(_, resource)| resource);
+    others.filter(move |resource| !is_unrelated(resource))
+}
+
+/// Whether all resources that this one may need are running, so that a check of it is conclusive.
+pub(super) fn are_dependencies_running(resources: &ResourceMap, name: &ResourceName) -> bool {
+    possible_dependencies(resources, name).all(|resource| resource.state().is_serving())
+}
+
+/// Whether the resource needs no other one of its group.
+pub(super) fn is_independent(resources: &ResourceMap, name: &ResourceName) -> bool {
+    possible_dependencies(resources, name).next().is_none()
+}
