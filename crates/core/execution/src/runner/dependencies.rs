@@ -6,6 +6,7 @@ use model::ResourceName;
 use model::catalogue::Feature;
 use model::desired::{GroupSpec, ResourceSpec};
 use planner::State;
+use std::collections::BTreeSet;
 
 pub(super) fn is_virtual_ip(spec: &ResourceSpec) -> bool {
     spec.kind.has(Feature::VirtualIp)
@@ -29,20 +30,51 @@ fn depends_on(resource: &LocalResource, other: &ResourceName) -> bool {
 }
 
 /// The resources that can be stopped now: they may be running, are not stopping, and have no running dependent.
+///
+/// A changed resource keeps its dependencies until it has stopped, so an edit can close a cycle. Once nothing else is left
+/// to wait for, the members of a cycle are stopped in parallel.
 pub(super) fn next_to_stop(resources: &ResourceMap) -> Vec<ResourceName> {
-    let is_needed = |name: &ResourceName| {
-        resources.iter().any(|(other, resource)| {
-            other != name
-                && resource.state().may_run()
-                && resource.state() != State::StopFailed
-                && depends_on(resource, name)
-        })
+    let can_stop = |state: State| state.may_run() && !matches!(state, State::Stopping | State::StopFailed);
+    let candidates =
+        || resources.iter().filter(|(_, resource)| can_stop(resource.state())).map(|(name, _)| name);
+    let next: Vec<ResourceName> =
+        candidates().filter(|name| running_dependents(resources, name).next().is_none()).cloned().collect();
+    if !next.is_empty() || resources.values().any(|resource| resource.state() == State::Stopping) {
+        return next;
+    }
+    let is_needed_only_by_its_cycle = |name: &&ResourceName| {
+        all_running_dependents(resources, name)
+            .iter()
+            .all(|other| all_running_dependents(resources, other).contains(name))
     };
-    let can_stop = |resource: &LocalResource| {
-        resource.state().may_run() && !matches!(resource.state(), State::Stopping | State::StopFailed)
-    };
-    let next = resources.iter().filter(|(name, resource)| can_stop(resource) && !is_needed(name));
-    next.map(|(name, _)| name.clone()).collect()
+    candidates().filter(is_needed_only_by_its_cycle).cloned().collect()
+}
+
+/// The resources that directly depend on `name`, and delay its stop.
+fn running_dependents<'r>(
+    resources: &'r ResourceMap,
+    name: &'r ResourceName,
+) -> impl Iterator<Item = &'r ResourceName> {
+    let dependents = resources.iter().filter(move |(other, resource)| {
+        *other != name
+            && resource.state().may_run()
+            && resource.state() != State::StopFailed
+            && depends_on(resource, name)
+    });
+    dependents.map(|(other, _)| other)
+}
+
+/// The direct and indirect [`running_dependents`].
+fn all_running_dependents<'r>(
+    resources: &'r ResourceMap,
+    name: &'r ResourceName,
+) -> BTreeSet<&'r ResourceName> {
+    let mut found = BTreeSet::new();
+    let mut unvisited = vec![name];
+    while let Some(needed) = unvisited.pop() {
+        unvisited.extend(running_dependents(resources, needed).filter(|other| found.insert(*other)));
+    }
+    found
 }
 
 /// The order in which the resources are stopped. The resources of one inner list are stopped in parallel.

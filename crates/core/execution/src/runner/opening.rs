@@ -280,12 +280,8 @@ impl Runner {
                 for name in &waiting {
                     if let Some(mut control) = self.control(group, name) {
                         control.mark_failed(clock, true, format!("could not open the gate: {why}"));
-                    }
-                }
-                if let Some(local) = self.groups.get_mut(group) {
-                    for resource in local.resources.values_mut() {
-                        if resource.state() == State::Failed && resource.call.is_none() {
-                            resource.lifecycle.apply(Transition::AbandonStart);
+                        if control.resource().call.is_none() {
+                            control.transition(Transition::AbandonStart);
                         }
                     }
                 }

@@ -34,6 +34,7 @@ impl Runner {
             local.is_stop_order_outdated = true;
             self.groups.mark_outdated(&id.group);
             self.call_monitor(&id.group, &id.resource, Verb::Probe);
+            self.groups.mark_changed(&id.group);
         }
     }
 

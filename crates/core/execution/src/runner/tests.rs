@@ -18,7 +18,7 @@ use super::*;
 use crate::order::Order;
 use lease::GroupGeneration;
 use model::desired::{Exclusive, GroupSpec, ResourceSpec, StallPolicy, Value};
-use model::stored::LeaseGrant;
+use model::stored::{Command, LeaseGrant};
 use model::{ResourceName, TypeName};
 use planner::Action;
 use planner::State;

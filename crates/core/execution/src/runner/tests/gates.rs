@@ -22,7 +22,7 @@ fn move_address() -> TestNode {
     node.heartbeat(3);
     assert_eq!(node.finish_call(&Outcome::done()), "probe d");
     node.heartbeat(3);
-    assert!(node.runner.is_open(&group("other"), Generation(2)));
+    assert_eq!(node.runner.groups.phase(&group("other")), lifecycle::Phase::Open(Generation(2)));
 
     let held = BTreeMap::from([(group("other"), Generation(2))]);
     node.runner.apply_revision(
@@ -80,4 +80,27 @@ fn new_group_does_not_remove_the_gate_when_it_is_closed_first() {
     assert_eq!(take_address_effects(&mut node), [].into());
     finish(&mut node, "web", Verb::Offline, &Outcome::done());
     assert_eq!(take_address_effects(&mut node), ["remove"].into());
+}
+
+#[test]
+fn resource_that_was_found_failed_is_stopped_before_a_gate_error_releases_its_group() {
+    let spec = spec(&[("disk", "dummy"), ("ip", "ip-address")]);
+    let mut node = TestNode::restarted();
+    node.runner.load_start_notes(TestNode::running(&spec).notes);
+    node.apply_ownership(2, &spec, Some(1));
+    assert_eq!(node.finish_call(&Outcome::failed(Failure::Generic, "read-only")), "probe disk");
+    assert_eq!(node.finish_call(&Outcome::running()), "probe ip");
+    let request = node.runner.on_heartbeat(node.clock);
+    let grant =
+        LeaseGrant { request, leader: NodeId(2), as_of: Revision(2), lease_ns: 1_400_000_000, clock_ns: 0 };
+    node.runner.on_lease_granted(node.clock, &grant);
+    assert!(node.runner.take_effects().iter().any(|effect| matches!(effect, Effect::OpenGate { .. })));
+
+    let ownership = GroupGeneration { group: group("web"), generation: Generation(1) };
+    node.runner.on_gate_opened(node.clock, &ownership, Err("no room".to_owned()));
+    node.execute_effects();
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+    assert!(node.actions.is_empty(), "{:?}", node.actions);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline disk");
+    assert_eq!(node.actions, ["closed", "release 1"]);
 }

@@ -67,6 +67,6 @@ fn faults_in_stopping_are_detected() {
         web(runner)
             .resources
             .values_mut()
-            .for_each(|it| it.admission.apply(AdmissionEvent::StoppedInRunningGroup))
+            .for_each(|it| it.admission.apply(AdmissionEvent::StoppedInRunningGroup));
     });
 }

@@ -78,3 +78,16 @@ fn new_resource_does_not_adopt_or_start_what_a_removed_one_still_runs() {
     let refused = node.order(Action::Start, Some("new"), 1).unwrap_err().to_string();
     assert!(refused.starts_with("web/old was removed"), "{refused}");
 }
+
+#[test]
+fn removed_resource_is_reported_and_covered_by_the_watchdog_during_its_probe() {
+    let mut before = spec(&[("d", "dummy")]);
+    before.groups[0].resources[0].exclusive = Exclusive::Process;
+    let mut node = TestNode::restarted();
+    node.runner.load_start_notes(notes(&before));
+    node.apply_ownership(2, &ClusterSpec::default(), None);
+    assert_eq!(node.runner.watchdog_deadline(&Default::default()), WatchdogDeadline::UNKNOWN);
+    node.heartbeat(2);
+    assert_eq!(node.runner.report(0).groups[&group("web")].resources[&resource("d")].state, State::Unknown);
+    assert_eq!(node.runner.watchdog_deadline(&Default::default()).group, Some(group("web")));
+}

@@ -330,3 +330,21 @@ fn database_with_its_previous_data_is_not_promoted_and_does_not_change_the_recor
         assert!(node.order(Action::Promote, None, 1).is_err());
     }
 }
+
+#[test]
+fn group_is_stopped_at_its_deadline_although_an_edit_has_reversed_a_dependency() {
+    let before = spec(&[("disk", "dummy"), ("a", "dummy"), ("b", "dummy")]);
+    let mut after = spec(&[("disk", "dummy"), ("b", "dummy"), ("a", "dummy")]);
+    after.groups[0].resources[1].parameters.insert("folder".to_owned(), Value::Text("/new".to_owned()));
+    after.groups[0].resources[2].depends_on.push(model::desired::AnyOf::One(resource("disk")));
+    let mut node = TestNode::running(&before);
+    node.apply_ownership(3, &after, Some(1));
+    assert_eq!((node.state("a"), node.state("b")), (State::Online, State::Changed));
+    node.advance_ms(2_000);
+    node.heartbeat_without_grant();
+    assert_eq!(node.calls.len(), 2, "the disk is still needed");
+    for stop in ["offline a", "offline b", "offline disk"] {
+        assert_eq!(node.finish_call(&Outcome::done()), stop);
+    }
+    assert_eq!(node.actions, ["close gate", "closed", "release 1"]);
+}
