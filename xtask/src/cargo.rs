@@ -7,6 +7,9 @@ use std::process::Command;
 
 use crate::Failure;
 
+/// The configuration of the build that the tests, the demo and the chaos test share.
+pub(crate) const BUILD_CONFIG: &str = ".config/tests.toml";
+
 /// Runs `cargo ARGS`.
 pub(crate) fn run(args: &[&str]) -> Result<(), Failure> {
     run_with(args, &[])
@@ -44,11 +47,14 @@ pub(crate) fn has_subcommand(subcommand: &str) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-/// Builds only these packages, and runs the program `name`.
-pub(crate) fn run_program(name: &str, packages: &[&str], args: &[&str]) -> Result<(), Failure> {
-    let mut build = vec!["build"];
-    build.extend(packages.iter().flat_map(|package| ["--package", package]));
-    run(&build)?;
+/// Builds the program `name` and other `targets` exactly as the tests build them, and runs the program.
+///
+/// Cargo derives the features of dependencies from the selected packages, hence `--workspace`. It includes their
+/// dev-dependencies only if tests or examples are selected, hence `--examples`, although there are none.
+pub(crate) fn run_program(name: &str, targets: &[&str], args: &[&str]) -> Result<(), Failure> {
+    run(
+        &[&["build", "--config", BUILD_CONFIG, "--workspace", "--examples", "--bin", name], targets].concat()
+    )?;
     run_built(&target_dir().join("debug").join(name), args)
 }
 

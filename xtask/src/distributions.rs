@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use crate::prereqs::{Packages, is_root};
+use crate::tiers::module_filter;
 use crate::{Failure, cargo, needs};
 
 const OPTION: &str = "--distribution";
@@ -86,7 +87,7 @@ impl Distribution {
 
     /// The filters that select the tests for this distribution.
     pub(crate) fn test_filters(&self) -> Vec<String> {
-        self.modules.iter().map(|module| format!("e2e::{module}::")).collect()
+        self.modules.iter().copied().map(module_filter).collect()
     }
 
     fn dir(&self) -> PathBuf {
@@ -103,9 +104,7 @@ impl Distribution {
         if !is_root() {
             return Err(format!("building the root file system of {} requires root", self.name).into());
         }
-        let mut tools = Packages::default();
-        tools.add("mmdebstrap", "the root file system of another distribution");
-        tools.ensure()?;
+        Packages::from_names(&["mmdebstrap"], "the root file system of another distribution").ensure()?;
         let mut bootstrap = cargo::build_command(cargo::workspace().join("xtask/bootstrap"));
         cargo::pass_through(bootstrap.arg(self.suite).arg(self.dir()).args(self.packages()))?;
         Ok(self.dir())

@@ -6,6 +6,7 @@
 
 mod cargo;
 mod distributions;
+mod full;
 mod needs;
 mod packages;
 mod prereqs;
@@ -15,7 +16,7 @@ mod tiers;
 
 use std::process::ExitCode;
 
-use distributions::{DEBIAN_13, Distribution, SID};
+use distributions::Distribution;
 use tiers::Tier;
 
 const USAGE: &str = "\
@@ -24,7 +25,9 @@ Usage: cargo xtask TASK [ARGS]
   demo [ARGS]     build Steadfast and run `steadfast demo ARGS`
   test [ARGS]     run the unit tests, simulations and end-to-end tests; ARGS go to the test runner
   test --full     also run third-party agents and servers, all seeds, packages, chaos runs, distributions, kernels
-                  and SELinux
+                  and SELinux, in parts; continues with the parts that have not passed on this source
+  test --full --list-parts | --part NAME... | --report | --reset
+                  list the parts; run the named ones; print the table of results; delete the results
   test --full ARGS
                   run the selected tests of all tiers
   test --long [FIRST_SEED]
@@ -61,7 +64,8 @@ fn main() -> ExitCode {
         ("prereqs", []) => needs::for_tests(Tier::Standard, &[]).ensure(),
         ("prereqs", ["--full"]) => needs::for_tests(Tier::Full, &[]).ensure(),
         ("test", ["--long", rest @ ..]) => suite::run_new_seeds(rest),
-        ("test", ["--full"]) => test_everything(),
+        ("test", ["--full", rest @ ..]) if full::accepts_args(rest) => full::run_command(rest),
+        (full::PART_TASK, [name]) => full::execute_part(name),
         ("test", rest) => test(rest),
         ("agents", words) => suite::run_agents(words),
         ("demo", _) => demo(&args),
@@ -115,44 +119,18 @@ fn test_packages(args: &[&str]) -> Result<(), Failure> {
     packages::test(distribution)
 }
 
-/// Runs the third tier: all tests, then the packages, a chaos run for each workload and topology, the other
-/// distributions, the kernels, and SELinux.
-fn test_everything() -> Result<(), Failure> {
-    suite::run(Tier::Full, &[])?;
-    packages::test(None)?;
-    packages::test_arm64()?;
-    for workload in ["haproxy", "process", "postgresql", "redis"] {
-        for topology in ["three-nodes", "witness"] {
-            chaos(&[workload, "--topology", topology])?;
-        }
-    }
-    chaos(&["process", "--gate", "nftables"])?;
-    chaos(&["postgresql", "--topology", "witness", "--own-kernels", "--steps", "30"])?;
-    for workload in ["drbd", "shared-disk", "container"] {
-        chaos(&[workload, "--steps", "30"])?;
-    }
-    suite::run_on(&DEBIAN_13, Tier::Full, &[])?;
-    packages::test(Some(&DEBIAN_13))?;
-    for workload in DEBIAN_13.workloads {
-        chaos(&[workload, "--distribution", DEBIAN_13.name])?;
-    }
-    kernels(&[])?;
-    packages::test_selinux()?;
-    // Last, because sid changes daily and a failure ends the run.
-    suite::run_on(&SID, Tier::Full, &[])
-}
-
 /// Builds the program and the plug-in host, and runs the demo.
 fn demo(args: &[&str]) -> Result<(), Failure> {
     needs::for_demo().ensure()?;
-    cargo::run_program("steadfast", &["steadfast", "plugin-host"], args)
+    cargo::run_program("steadfast", &["--bin", "steadfast-plugin-host"], args)
 }
 
 /// Builds the chaos test and, unless `--program` names another one, the program that it tests.
 fn chaos(rest: &[&str]) -> Result<(), Failure> {
     needs::for_chaos(rest).ensure()?;
     let has = |option: &str| rest.iter().any(|arg| arg.split('=').next() == Some(option));
-    let tested: &[&str] = if has("--program") { &[] } else { &["steadfast", "plugin-host"] };
+    let tested: &[&str] =
+        if has("--program") { &[] } else { &["--bin", "steadfast", "--bin", "steadfast-plugin-host"] };
     if let (Some(distribution), _) = Distribution::take_option(rest)?
         && !has("--dry-run")
     {
@@ -168,7 +146,9 @@ fn chaos(rest: &[&str]) -> Result<(), Failure> {
         .flatten()
         .map(|dir| format!("--postgresql={}", dir.display()));
     let args: Vec<&str> = rest.iter().copied().chain(newest.as_deref()).collect();
-    cargo::run_program("chaos", &[&["chaos", "lab", "example-plugin"], tested].concat(), &args)
+    // `--lib` is for the example plug-in. No program uses the library of `sim`, which takes long to build.
+    let helpers = ["--bin", "lab-agent", "--lib", "--exclude", "sim"];
+    cargo::run_program("chaos", &[&helpers, tested].concat(), &args)
 }
 
 /// Builds the benchmarks and the optimised program that they measure, and runs them.
@@ -194,6 +174,7 @@ fn fuzz(args: &[&str]) -> Result<(), Failure> {
 }
 
 /// The reason why a task failed.
+#[derive(Debug)]
 struct Failure {
     /// `None` if the failed program has printed its own error.
     message: Option<String>,

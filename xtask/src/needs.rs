@@ -71,6 +71,11 @@ pub(crate) fn for_fuzzing() -> Packages {
     packages
 }
 
+/// Whether the nodes of `chaos ARGS` have their own kernel.
+pub(crate) fn has_own_kernels(args: &[&str]) -> bool {
+    args.iter().any(|arg| ["--own-kernels", "drbd", "shared-disk", "container"].contains(arg))
+}
+
 /// Packages for `chaos ARGS`. Each workload names its own in a line `# needs-packages: …` of its `install.sh`.
 pub(crate) fn for_chaos(args: &[&str]) -> Packages {
     let mut packages = Packages::for_build();
@@ -79,7 +84,7 @@ pub(crate) fn for_chaos(args: &[&str]) -> Packages {
     }
     packages.add("e2fsprogs", "the disks of the members");
     packages.add("procps", "finding the process to stall");
-    if args.iter().any(|arg| ["--own-kernels", "drbd", "shared-disk", "container"].contains(arg)) {
+    if has_own_kernels(args) {
         for package in OWN_KERNEL_PACKAGES {
             packages.add(package, "hosts with their own kernel");
         }

@@ -3,10 +3,10 @@
 //! `steadfast` is linked statically, so that it starts on a system whose libraries are broken: for musl where that
 //! target is installed, otherwise with glibc. The plug-in host has to load libraries, so it is linked as usual.
 
+use crate::cargo::BUILD_CONFIG;
 use crate::distributions::Distribution;
 use crate::prereqs::Packages;
 use crate::releases::RELEASES;
-use crate::suite::BUILD_CONFIG;
 use crate::{Failure, cargo};
 use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,16 @@ use std::process::Command;
 
 /// The linker and C library for ARM64, and the libraries that Debian's Rust compiler loads.
 const ARM64_PACKAGES: [&str; 4] = ["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross", "libedit2", "libz3-4"];
+
+/// The tools of [`test()`].
+pub(crate) const TEST_PACKAGES: [&str; 5] = ["iproute2", "lintian", "mmdebstrap", "rpm", "rpmlint"];
+
+/// The tools of [`test_arm64`], apart from the compiler.
+pub(crate) const ARM64_TEST_PACKAGES: [&str; 6] =
+    ["iproute2", "lintian", "nftables", "qemu-user", "rpm", "rpmlint"];
+
+/// The tools of [`test_selinux`].
+pub(crate) const SELINUX_TEST_PACKAGES: [&str; 3] = ["e2fsprogs", "mmdebstrap", "qemu-system-x86"];
 
 /// Builds a package of the format `deb` or `rpm`. `args` are `[--arch ARCHITECTURE] [DIR]`.
 pub(crate) fn build(format: &str, args: &[&str]) -> Result<(), Failure> {
@@ -41,7 +51,7 @@ fn build_package(format: &str, architecture: &str, binaries: &Path, into: &Path)
 
 /// Lints both packages, and tests them and the result of `cargo install` on a clean root file system.
 pub(crate) fn test(distribution: Option<&Distribution>) -> Result<(), Failure> {
-    ensure_packages(&["iproute2", "lintian", "mmdebstrap", "rpm", "rpmlint"])?;
+    ensure_packages(&TEST_PACKAGES)?;
     let [_, third, second, _] = &RELEASES;
     let dirs = [build_binaries(ARCH)?, third.find_or_build()?, second.find_or_build()?, install_from_git()?];
     let suite = distribution.map(|distribution| ("PACKAGE_TEST_SUITE", distribution.suite));
@@ -62,7 +72,7 @@ fn install_from_git() -> Result<PathBuf, Failure> {
 /// Builds and lints the ARM64 packages, and runs the packaged program in a cluster with nodes of this machine's
 /// architecture.
 pub(crate) fn test_arm64() -> Result<(), Failure> {
-    ensure_packages(&["iproute2", "lintian", "nftables", "qemu-user", "rpm", "rpmlint"])?;
+    ensure_packages(&ARM64_TEST_PACKAGES)?;
     let binaries = build_binaries("aarch64")?;
     let into = cargo::target_dir().join("arm64-packages");
     // The directory may contain packages of another version, or not exist.
@@ -84,7 +94,7 @@ pub(crate) fn test_arm64() -> Result<(), Failure> {
 
 /// Builds the .deb, and tests it in virtual machines with SELinux enforcing.
 pub(crate) fn test_selinux() -> Result<(), Failure> {
-    ensure_packages(&["e2fsprogs", "mmdebstrap", "qemu-system-x86"])?;
+    ensure_packages(&SELINUX_TEST_PACKAGES)?;
     let into = cargo::target_dir().join("selinux/package");
     // The directory may contain a package of another version, or not exist.
     let _ = std::fs::remove_dir_all(&into);

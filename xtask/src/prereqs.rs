@@ -148,9 +148,13 @@ pub(crate) struct Packages(BTreeMap<String, BTreeSet<String>>);
 impl Packages {
     /// The packages that every build needs.
     pub(crate) fn for_build() -> Self {
+        Self::from_names(&BUILD, "compiling and linking")
+    }
+
+    pub(crate) fn from_names(names: &[&str], reason: &str) -> Self {
         let mut packages = Self::default();
-        for package in BUILD {
-            packages.add(package, "compiling and linking");
+        for package in names {
+            packages.add(package, reason);
         }
         packages
     }
@@ -190,7 +194,7 @@ impl Packages {
         Ok(())
     }
 
-    fn missing(&self) -> Result<Vec<&str>, Failure> {
+    pub(crate) fn missing(&self) -> Result<Vec<&str>, Failure> {
         let mut missing = Vec::new();
         for package in self.0.keys() {
             let known = PACKAGES.iter().find(|(name, _)| name == package);

@@ -40,7 +40,7 @@ impl Release {
     }
 
     /// Builds the program from its commit, and keeps only the program.
-    pub(crate) fn build(&self) -> Result<(), Failure> {
+    fn build(&self) -> Result<(), Failure> {
         let (source, archive) = (self.dir().join("source"), self.dir().join("source.tar"));
         let failed =
             |error| format!("could not build commit {} in {}: {error}", self.commit, source.display());

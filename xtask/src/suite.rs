@@ -9,17 +9,15 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::cargo::{self, target_dir};
+use crate::cargo::{self, BUILD_CONFIG, target_dir};
 use crate::distributions::{DEBIAN_13, Distribution};
+use crate::full::Selection;
 use crate::releases::RELEASES;
-use crate::tiers::Tier;
+use crate::tiers::{Tier, module_filter};
 use crate::{Failure, needs};
 
-/// Optimises the crates in which simulations and searches spend their time.
-pub(crate) const BUILD_CONFIG: &str = ".config/tests.toml";
-
 /// Read by `lab::skip`.
-const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
+pub(crate) const SKIPPED_LOG: &str = "STEADFAST_SKIPPED_LOG";
 
 /// Makes simulations, property tests and fuzz targets run their full number of cases.
 const FULL_RUN: &str = "STEADFAST_FULL_TESTS";
@@ -36,6 +34,9 @@ const LAB_ROOT: &str = "STEADFAST_LAB_ROOT";
 /// Names the root file system for the cluster of mixed distributions.
 const DEBIAN_13_ROOT: &str = "STEADFAST_DEBIAN_13";
 
+/// The end-to-end tests that read [`DEBIAN_13_ROOT`].
+const MIXED_DISTRIBUTIONS_MODULE: &str = "mixed_distributions";
+
 /// The crates with seeded tests, and the word in the names of those tests.
 const SEEDED_TESTS: [&str; 7] = ["--package", "sim", "--package", "lease", "--package", "planner", "seeds"];
 
@@ -48,23 +49,47 @@ type Variables = Vec<(&'static str, OsString)>;
 /// Runs the tests of a tier. `args` go to the test runner.
 pub(crate) fn run(tier: Tier, args: &[&str]) -> Result<(), Failure> {
     needs::for_tests(tier, args).ensure()?;
-    let mut variables = release_programs(tier == Tier::Full && args.is_empty())?;
+    run_tests(tier, args, prepare_tools(tier))
+}
+
+/// Builds what the tests of all tiers need, without running them.
+pub(crate) fn build_all() -> Result<(), Failure> {
+    prepare_full_run()?;
+    cargo::run(&["test", "--no-run", "--config", BUILD_CONFIG, "--workspace"])
+}
+
+/// Runs a share of the tests of all tiers. Unlike [`run`], it first builds what they would otherwise be skipped without.
+pub(crate) fn run_selection(selection: &Selection) -> Result<(), Failure> {
+    if selection.selects_test(&module_filter(MIXED_DISTRIBUTIONS_MODULE)) {
+        DEBIAN_13.build()?;
+    }
+    run_tests(Tier::Full, &selection.runner_args(), prepare_full_run()?)
+}
+
+fn prepare_full_run() -> Result<Variables, Failure> {
+    needs::for_tests(Tier::Full, &[]).ensure()?;
+    RELEASES.iter().try_for_each(|release| release.find_or_build().map(drop))?;
+    Ok(prepare_tools(Tier::Full))
+}
+
+/// Installs the tools that Debian lacks. Returns the variables that name them, and whatever earlier runs have built.
+fn prepare_tools(tier: Tier) -> Variables {
+    let mut variables = release_programs();
     variables.extend(accessibility_checker().map(|script| ("STEADFAST_AXE", script.into())));
     if tier == Tier::Full {
         variables.push((FULL_RUN, "1".into()));
         variables.extend(object_store().map(|program| (S3_SERVER, program.into())));
         variables.extend(openapi_validator().map(|program| (OPENAPI_VALIDATOR, program.into())));
         variables.extend(postgresql_versions().map(|dirs| (POSTGRESQL_BINS, dirs)));
-        let root = if args.is_empty() { Some(DEBIAN_13.build()?) } else { DEBIAN_13.built_dir() };
-        variables.extend(root.map(|dir| (DEBIAN_13_ROOT, dir.into())));
+        variables.extend(DEBIAN_13.built_dir().map(|dir| (DEBIAN_13_ROOT, dir.into())));
     }
-    run_tests(tier, args, variables)
+    variables
 }
 
 /// Runs the tests of a tier on hosts with another distribution: those that `args` select, or else the distribution's.
 pub(crate) fn run_on(distribution: &Distribution, tier: Tier, args: &[&str]) -> Result<(), Failure> {
     needs::for_tests(tier, &["-p", "steadfast"]).ensure()?;
-    let mut variables = release_programs(false)?;
+    let mut variables = release_programs();
     variables.push((LAB_ROOT, distribution.build()?.into()));
     let filters = if args.is_empty() { distribution.test_filters() } else { Vec::new() };
     let filters = filters.iter().map(String::as_str);
@@ -96,7 +121,9 @@ pub(crate) fn run_new_seeds(args: &[&str]) -> Result<(), Failure> {
 }
 
 fn run_tests(tier: Tier, args: &[&str], mut variables: Variables) -> Result<(), Failure> {
-    let skipped = target_dir().join("skipped-tests.log");
+    // Each part of the third tier has its own file.
+    let skipped =
+        std::env::var_os(SKIPPED_LOG).map_or_else(|| target_dir().join("skipped-tests.log"), PathBuf::from);
     fs::write(&skipped, "").map_err(|error| format!("could not write {}: {error}", skipped.display()))?;
     variables.push((SKIPPED_LOG, skipped.clone().into()));
     let (cargo_args, filters) = args.split_at(args.iter().position(|arg| *arg == "--").unwrap_or(args.len()));
@@ -126,16 +153,10 @@ fn runner() -> Vec<&'static str> {
     runner
 }
 
-/// The released programs that the environment does not name already. With `build`, missing ones are built.
-fn release_programs(build: bool) -> Result<Variables, Failure> {
-    let mut variables = Variables::new();
-    for release in RELEASES.iter().filter(|release| std::env::var_os(release.variable).is_none()) {
-        if build && release.built_dir().is_none() {
-            release.build()?;
-        }
-        variables.extend(release.built_dir().map(|dir| (release.variable, dir.into())));
-    }
-    Ok(variables)
+/// The released programs that have been built, unless the environment names others.
+fn release_programs() -> Variables {
+    let unnamed = RELEASES.iter().filter(|release| std::env::var_os(release.variable).is_none());
+    unnamed.filter_map(|release| Some((release.variable, release.built_dir()?.into()))).collect()
 }
 
 /// SeaweedFS from conda-forge. Debian has no object store with conditional writes.

@@ -51,6 +51,11 @@ impl Tier {
     }
 }
 
+/// The filter that selects the tests in a module of the end-to-end tests.
+pub(crate) fn module_filter(module: &str) -> String {
+    format!("e2e::{module}::")
+}
+
 /// Every Rust file that can contain tests: its path from the workspace root, and its text.
 pub(crate) fn test_sources() -> Vec<(PathBuf, String)> {
     let root = workspace();
