@@ -52,6 +52,7 @@ pub(crate) fn run_command(args: &[&str]) -> Result<(), Failure> {
         ["--list-parts"] => {
             let rows: Vec<_> = all.iter().map(|part| [part.name.to_owned(), part.description()]).collect();
             print!("{}", table::align_columns(["Part", "Runs"], &rows));
+            println!("\nA test that matches several parts for the same distribution belongs to the first.");
             Ok(())
         }
         ["--report"] => print_report(&results, &all),
