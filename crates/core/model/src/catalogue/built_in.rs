@@ -355,6 +355,7 @@ pub(super) static TYPES: &[ResourceType] = &[
             confinement: Confinement::Confined,
             data_directory: Some("data_directory"),
             replica_tracking: Some(ReplicaTracking::BuiltIn),
+            has_rolling_restart: true,
             ..TypeFacts::UNKNOWN
         },
     },

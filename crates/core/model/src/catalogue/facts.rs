@@ -36,6 +36,9 @@ pub struct TypeFacts {
     pub receives_signals: bool,
     /// `None` if the cluster cannot see the replication state.
     pub replica_tracking: Option<ReplicaTracking>,
+    /// The monitor carries out a restart that the replica record requests: the replicas one at a time, then the primary.
+    /// For any other type, the leader stops and starts the resource.
+    pub has_rolling_restart: bool,
     /// How a drill treats a resource that is neither storage nor an address nor a load balancer probe.
     pub drill: DrillSupport,
     /// The type finds its resources without a list of the node's processes, and unmounts nothing, so a drill may run
@@ -65,6 +68,7 @@ impl TypeFacts {
         is_passive: false,
         receives_signals: false,
         replica_tracking: None,
+        has_rolling_restart: false,
         drill: DrillSupport::Unsupported,
         ignores_drills: false,
         prerequisites: &[],

@@ -225,3 +225,29 @@ fn drbd_primary_that_stops_unexpectedly_is_restarted() {
     eventually("the failure is detected", || !first.events_with_id(1069).is_empty());
     wait_for("all instances run again", || DRBD_SERVICE.primary(&nodes));
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn drbd_resource_restart_stops_and_starts_every_instance() {
+    let cluster = hosts!(3);
+    let nodes = cluster.all::<3>();
+    nodes.iter().for_each(|node| drop(shell(*node, DRBD_SERVICE.prepare)));
+    cluster.form(1..=3);
+    nodes[0].apply(&DRBD_SERVICE.file()).ok();
+    wait_for("all instances run and one is primary", || DRBD_SERVICE.primary(&nodes));
+    for node in nodes {
+        node.until("the group is online", |status| {
+            status.groups.iter().any(|group| group.state.as_str() == "online")
+        });
+        // A stop removes the file, and so leaves this link as the only one.
+        shell(node, "ln /run/drbd/role /run/drbd/role-before-restart");
+    }
+    nodes[0].ok("resource restart db/data");
+    for node in nodes {
+        eventually(&format!("the instance on {} has been stopped", node.name()), || {
+            shell(node, "stat --format=%h /run/drbd/role-before-restart") == "1"
+        });
+    }
+    wait_for("all instances run again", || DRBD_SERVICE.primary(&nodes));
+    assert!(nodes[0].events_with_id(1069).is_empty(), "a restart is not a failure");
+}

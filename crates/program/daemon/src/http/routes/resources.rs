@@ -7,7 +7,7 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
-use model::desired::ReplicaTracking;
+use model::desired::ResourceSpec;
 use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
 
@@ -17,6 +17,9 @@ use std::time::Duration;
 
 /// The time allowed for the owner node to accept a request.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The first protocol version with [`Command::RestartInstances`].
+const ROLLING_RESTART_PROTOCOL: u32 = 4;
 
 /// An operation on a resource, sent to the node on which it runs.
 #[derive(Debug, Serialize, Deserialize)]
@@ -56,9 +59,8 @@ pub async fn act(
             .into());
     }
     let id = ResourceId { group, resource };
-    let restarts_itself =
-        known.is_some_and(|known| known.replica_tracking() == Some(ReplicaTracking::BuiltIn));
-    if verb == ResourceVerb::Restart && restarts_itself && state.supports_protocol(4) {
+    let is_rolling = known.is_some_and(|known| is_rolling_restart(verb, known));
+    if is_rolling && state.supports_protocol(ROLLING_RESTART_PROTOCOL) {
         let written = node.write(actor, Command::RestartInstances { group: id.group.clone() }).await?;
         let text = format!("{id} will restart: the replicas one at a time, then the primary");
         return Ok(Json(Changed { revision: written.revision.0, text }));
@@ -73,6 +75,11 @@ pub async fn act(
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
+}
+
+/// Whether the instances carry out the operation themselves. The monitors of other types ignore such a request.
+fn is_rolling_restart(verb: ResourceVerb, resource: &ResourceSpec) -> bool {
+    verb == ResourceVerb::Restart && resource.kind.facts().has_rolling_restart
 }
 
 async fn execute_on(api: &ApiState, owner: NodeId, request: &ResourceRequest) -> Result<(), Problem> {
@@ -134,3 +141,21 @@ fn execute_locally(api: &ApiState, request: &ResourceRequest) -> Result<(), Prob
 
 #[cfg(test)]
 crate::golden::formats!("resources": ResourceRequest);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restart_is_left_only_to_instances_that_restart_themselves() {
+        let resource = |kind: &str| -> ResourceSpec {
+            serde_json::from_value(serde_json::json!({"name": "data", "type": kind, "exclusive": "none"}))
+                .unwrap()
+        };
+        assert!(is_rolling_restart(ResourceVerb::Restart, &resource("postgresql")));
+        assert!(!is_rolling_restart(ResourceVerb::Fail, &resource("postgresql")));
+        for kind in ["ocf:linbit:drbd", "ocf:heartbeat:redis", "process"] {
+            assert!(!is_rolling_restart(ResourceVerb::Restart, &resource(kind)), "{kind}");
+        }
+    }
+}
