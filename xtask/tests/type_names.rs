@@ -26,14 +26,14 @@ const AFTER_OPERAND: [&str; 6] = ["==", "!=", "=>", "| ", "if ", "].contains("];
 /// The text that, after `.kind.as_str()`, inspects the name of any type.
 const INSPECTIONS: [&str; 6] = [" ==", " !=", " {", ".contains(", ".ends_with(", ".starts_with("];
 
-/// The literals and constants that name the built-in types, and the beginnings of the literals for other types.
+/// The literals and constants that name built-in types or agents, and the beginnings of the literals for other types.
 fn type_names() -> Vec<String> {
     let entries = read(Path::new("crates/core/model/src/catalogue/built_in.rs"));
     let built_in = entries.lines().filter_map(|line| {
         let name = line.trim().strip_prefix("name: ").or_else(|| Some(line.split_once(": &str = ")?.1))?;
         Some(name.trim_end_matches([',', ';']))
     });
-    built_in.chain(["\"ocf:", "\"systemd:"]).map(str::to_owned).collect()
+    built_in.chain(["DRBD_AGENT", "\"ocf:", "\"systemd:"]).map(str::to_owned).collect()
 }
 
 fn is_compared(line: &str, name: &str) -> bool {
@@ -83,6 +83,7 @@ fn comparisons_are_told_from_mentions() {
         r#""container" != kind"#,
         r#"kind == Some("dummy")"#,
         r#"kind == catalogue::POSTGRESQL"#,
+        r#"kind == model::catalogue::DRBD_AGENT"#,
         r#"matches!(kind, "postgresql")"#,
         r#"["other", "process"].contains(&kind)"#,
         r#""ip-address" | "other" => true,"#,

@@ -7,7 +7,7 @@ pub mod command;
 pub mod reboot;
 
 use crate::rollout::{self, RolloutDecision, RolloutMember};
-use model::desired::{GroupSpec, Value};
+use model::desired::GroupSpec;
 use model::stored::{
     GroupRecord, OsUpdate, RolloutFailure, RolloutRecord, RolloutStage, RolloutState, RolloutTurn,
 };
@@ -69,12 +69,9 @@ pub fn drain_obstacle(
     is_maintenance: bool,
 ) -> Option<String> {
     let (instance, name) = (record.ownerships.get(&node)?, &group.name);
-    let is_strict = group.replicated_resource().is_some_and(|(resource, _)| {
-        resource.parameters.get("synchronous_strict") == Some(&Value::Flag(true))
-    });
     if is_maintenance || record.maintenance || group.policy.unmanaged {
         Some(format!("group {name} is unmanaged or in maintenance mode, so it cannot be moved"))
-    } else if is_strict && record.ownerships.len() <= 2 {
+    } else if group.is_strictly_synchronous() && record.ownerships.len() <= 2 {
         Some(format!(
             "group {name} would block commits without a replica; set `synchronous_strict = false` for now"
         ))

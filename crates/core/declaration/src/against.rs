@@ -5,7 +5,6 @@ use crate::findings::Findings;
 use crate::keys::{CHECK, CLONES, CLUSTER, GROUP, HOOK, KeyTable, NODE, NOTIFY, RESOURCE, RULE, TYPE};
 use crate::parse::Parsed;
 use crate::read::WebhookSecret;
-use model::catalogue::Feature;
 use model::desired::{Channel, ResourceSpec, Value};
 use model::{ClusterName, NodeName};
 use std::collections::BTreeSet;
@@ -110,9 +109,13 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
         findings.error(&parsed.cluster_span, message);
     }
     if version < 3 {
-        let keys = settings_of_protocol_3(spec).map(|key| key.to_string());
-        for subject in keys.chain(spec.groups.iter().flat_map(features_of_protocol_3)) {
-            findings.error(&parsed.cluster_span, upgrade_message(&subject, 3));
+        for subject in settings_of_protocol_3(spec) {
+            findings.error(&parsed.cluster_span, upgrade_message(subject, 3));
+        }
+    }
+    for (subject, required) in spec.groups.iter().flat_map(protocol_requirements) {
+        if required > version {
+            findings.error(&parsed.cluster_span, upgrade_message(&subject, required));
         }
     }
     findings.into_list()
@@ -168,51 +171,44 @@ fn unsupported_parameters(
         .collect()
 }
 
-/// The features of protocol 3 that the group uses, each as the subject of "requires protocol 3".
-fn features_of_protocol_3(group: &model::desired::GroupSpec) -> Vec<String> {
+/// The types and values of a group that the first protocol lacks, each as the subject of "requires protocol N", with N.
+fn protocol_requirements(group: &model::desired::GroupSpec) -> Vec<(String, u32)> {
     let (name, resources) = (&group.name, &group.resources);
-    let has_server = resources.iter().any(|resource| resource.kind.has(Feature::Postgresql));
-    let of_group = [
-        (has_server, "the type `postgresql`"),
-        (!has_server && group.promotes_stale(), "`promote_stale`"),
-        (resources.iter().any(ResourceSpec::is_container), "the type `container`"),
-        (resources.iter().any(ResourceSpec::is_load_balancer_probe), "the type `load-balancer-probe`"),
-    ];
-    let of_group = of_group.into_iter().filter(|(is_used, _)| *is_used);
-    let mut features: Vec<_> =
-        of_group.map(|(_, feature)| format!("group `{name}` uses {feature}, which")).collect();
+    let kinds: BTreeSet<_> = resources.iter().map(|resource| &resource.kind).collect();
+    let mut requirements = Vec::new();
+    // The error for a type that implies a clone covers the keys of that clone.
+    if group.promotes_stale() && !kinds.iter().any(|kind| kind.facts().replicas.implies_clone) {
+        requirements.push((format!("group `{name}` uses `promote_stale`, which"), 3));
+    }
+    for kind in kinds.into_iter().filter(|kind| kind.facts().since_protocol > 1) {
+        requirements
+            .push((format!("group `{name}` uses the type `{kind}`, which"), kind.facts().since_protocol));
+    }
     for resource in resources {
         if resource.volume_group().is_some() {
-            features.push(format!("resource `{name}/{}` sets `volume_group`, which", resource.name));
+            requirements.push((format!("resource `{name}/{}` sets `volume_group`, which", resource.name), 3));
         }
-        if is_https_check(resource) {
-            features.push(format!("resource `{name}/{}` checks an https:// URL, which", resource.name));
+        if has_https_url(resource) {
+            requirements
+                .push((format!("resource `{name}/{}` checks an https:// URL, which", resource.name), 3));
         }
     }
-    features
+    requirements
 }
 
-/// The conditions, kinds of checks and parameters that the configuration uses and that protocol 2 lacks.
+/// The conditions and kinds of checks that the configuration uses and that protocol 2 lacks.
 fn settings_of_protocol_3(spec: &model::desired::ClusterSpec) -> impl Iterator<Item = &'static str> {
-    let addresses = || {
-        let resources = spec.groups.iter().flat_map(|group| &group.resources);
-        resources.filter(|resource| resource.kind.has(Feature::VirtualIp))
-    };
-    let has_parameter = |name: &str| addresses().any(|resource| resource.parameters.contains_key(name));
     let rules = spec.groups.iter().flat_map(|group| &group.policy.rules);
     let keys = [
         ("`#health`", rules.flat_map(|rule| rule.node.keys()).any(|name| name.starts_with('#'))),
         ("a check with `interface` or `process`", spec.checks.iter().any(|check| check.builtin.is_some())),
-        ("`routes`", has_parameter("routes")),
-        ("`virtual_mac`", has_parameter("virtual_mac")),
-        ("`routed`", has_parameter("routed")),
     ];
     keys.into_iter().filter_map(|(key, is_used)| is_used.then_some(key))
 }
 
-/// Whether the resource is a `health-check` with an `https` URL, which monitors before protocol 3 reject. This also
-/// covers `ca_file` and `tls_verify`, which are valid only with such a URL.
-fn is_https_check(resource: &ResourceSpec) -> bool {
-    resource.kind.has(Feature::HealthCheck)
-        && matches!(resource.parameters.get("url"), Some(Value::Text(url)) if url.starts_with("https://"))
+/// Monitors before protocol 3 reject an `https` URL. This also covers the other TLS parameters, which are valid only
+/// with such a URL.
+fn has_https_url(resource: &ResourceSpec) -> bool {
+    let url = resource.kind.facts().tls.and_then(|keys| resource.text_parameter(keys.url));
+    url.is_some_and(|url| url.starts_with("https://"))
 }

@@ -1,5 +1,6 @@
 //! Locations in the text, and their conversion to lines and columns.
 
+pub(crate) use model::catalogue::excerpt;
 use std::ops::Range;
 
 /// A half-open range of byte offsets in the text.
@@ -85,15 +86,6 @@ pub(crate) fn printable(c: char) -> char {
         }
         c => c,
     }
-}
-
-/// Truncates text from the file to 80 characters for use in a message.
-pub(crate) fn excerpt(text: &str) -> String {
-    let mut out: String = text.chars().take(80).collect();
-    if text.chars().nth(80).is_some() {
-        out.push('…');
-    }
-    out
 }
 
 #[cfg(test)]

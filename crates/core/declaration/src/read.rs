@@ -5,7 +5,7 @@
 
 mod clones;
 mod cluster;
-mod container;
+mod databases;
 mod defaults;
 mod drill;
 mod files;
@@ -18,7 +18,6 @@ mod lists;
 mod node;
 mod parameters;
 mod placing;
-mod postgresql;
 mod resource;
 mod resource_policy;
 mod rule;
@@ -30,12 +29,12 @@ mod webhook;
 
 pub(crate) use clones::LocatedClones;
 pub(crate) use cluster::{LocatedCluster, cluster, read_stall_policy};
+pub(crate) use databases::find_synchronous_replicas;
 pub(crate) use defaults::apply_defaults;
 pub(crate) use group::{LocatedGroup, groups};
 pub(crate) use hooks::{checks, notify, read_list, read_text};
 pub(crate) use node::{LocatedNode, nodes};
 pub(crate) use parameters::report_key_under_parameters;
-pub(crate) use postgresql::find_synchronous_replicas;
 pub(crate) use resource::{LocatedAgent, LocatedResource};
 pub(crate) use rule::LocatedRule;
 pub(crate) use section::Section;

@@ -7,7 +7,6 @@ mod reads;
 
 use crate::order::{InstanceReport, Reports};
 use crate::overview::node_name;
-use model::catalogue::Feature;
 use model::desired::{GroupSpec, ReplicaTracking};
 use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState, SourceState};
 use model::{NodeId, NodeName};
@@ -144,7 +143,7 @@ impl<'a> ReplicatedGroup<'a> {
     }
 
     fn find_read_obstacles(&self) -> BTreeMap<NodeName, ReadObstacle> {
-        if !self.spec.resources.iter().any(|resource| resource.kind.has(Feature::Postgresql)) {
+        if !self.spec.has_readable_replicas() {
             return BTreeMap::new();
         }
         let of_instance = |own: &Candidate<'_>| {
@@ -289,19 +288,22 @@ fn estimate_replay_secs(report: &ReplicationReport) -> Option<u64> {
     Some(report.unreplayed_bytes? / REPLAY_BYTES_PER_SEC).filter(|secs| *secs > 0)
 }
 
-/// The reason why the cluster cannot keep a stale DRBD replica of the group from being promoted, if it cannot.
-pub(crate) fn describe_untracked_drbd(state: &ClusterState, spec: &GroupSpec) -> Option<String> {
-    let drbd = spec.resources.iter().find(|resource| resource.kind.has(Feature::Drbd))?;
+/// The reason why the cluster cannot keep a stale replica of the group's block devices from being promoted, if it
+/// cannot.
+pub(crate) fn describe_untracked_devices(state: &ClusterState, spec: &GroupSpec) -> Option<String> {
+    let (name, software) = spec
+        .resources
+        .iter()
+        .find_map(|resource| Some((&resource.name, resource.kind.facts().replicas.devices?.software)))?;
     if !state.supports_protocol(3) || spec.replicated_resource().is_some() {
         return None;
     }
     let remedy = match spec.policy.clones.is_some_and(|clones| clones.primaries == 1) {
-        true => "move it to a group of its own, or make the DRBD resources volumes of one",
-        false => "set `primaries = 1` in `[group.clones]`",
+        true => format!("move it to a group of its own, or make the {software} resources volumes of one"),
+        false => "set `primaries = 1` in `[group.clones]`".to_owned(),
     };
     Some(format!(
-        "the cluster cannot tell which replicas of DRBD resource `{}` are current; {remedy}",
-        drbd.name
+        "the cluster cannot tell which replicas of {software} resource `{name}` are current; {remedy}"
     ))
 }
 

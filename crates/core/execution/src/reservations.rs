@@ -2,7 +2,6 @@
 
 use crate::overview::node_name;
 use model::NodeId;
-use model::catalogue::Feature;
 use model::desired::ResourceSpec;
 use model::stored::{ClusterState, OwnershipStage};
 use planner::{Degree, NotReady};
@@ -41,10 +40,10 @@ pub fn build_view(state: &ClusterState, me: NodeId) -> Option<ReservationView> {
     })
 }
 
-/// The disk resources that have replaced a `physical-disk` while its former owner may still write. They would mount the
-/// disk without preempting that node.
+/// The disk resources that have replaced one with a reservation while its former owner may still write. They would
+/// mount the disk without preempting that node.
 pub fn unfenced_replacements(state: &ClusterState) -> Vec<NotReady> {
-    let preempts = |spec: &ResourceSpec| spec.kind.has(Feature::PhysicalDisk);
+    let preempts = |spec: &ResourceSpec| spec.kind.facts().reservation.is_some();
     let mut blocked = Vec::new();
     for former in &state.reservations.former_owners {
         let resources = state.spec.group(&former.group).map_or(&[][..], |group| &group.resources);

@@ -6,26 +6,35 @@
 
 mod agents;
 mod built_in;
+mod container_checks;
 mod facts;
 mod known_agents;
+mod network_facts;
 mod parameter;
+mod parameter_check;
+mod postgresql_checks;
 mod programs;
+mod replica_facts;
 mod units;
 
-pub use agents::AgentName;
+pub use agents::{AgentName, DRBD_AGENT};
 pub use built_in::{CONTAINER, LOAD_BALANCER_PROBE, POSTGRESQL};
 pub use facts::{
-    ClaimRule, Confinement, DrillSupport, Feature, GateScope, Layer, Prerequisite, Programs, TypeFacts,
+    ClaimRule, Confinement, ContainerParameters, DrillSupport, GateScope, Installation, InstallationLayout,
+    Layer, Prerequisite, Programs, TypeFacts,
 };
 pub use known_agents::KNOWN_AGENTS;
+pub use network_facts::{AddressParameters, NfsRole, TlsParameters, WildcardPort};
 pub use parameter::{Kind, OnChange, Parameter};
+pub use parameter_check::{GivenParameters, ParameterCheck, ParameterError, excerpt};
 pub use programs::ProgramName;
+pub use replica_facts::{FindRestartSettings, ReplicaFacts, ReplicatedDevices, RestartSettings};
 
 use crate::TypeName;
 use serde::Serialize;
 
 /// A built-in resource type.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Serialize)]
 pub struct ResourceType {
     /// The type name used in the file.
     pub name: &'static str,
@@ -51,6 +60,12 @@ pub fn resource_type(name: &str) -> Option<&'static ResourceType> {
     types().iter().find(|known| known.name == name)
 }
 
+/// Names the built-in types that have a property, for a message: `` `a` or `b` ``.
+pub fn describe_types(has_property: fn(&TypeFacts) -> bool) -> String {
+    let matching = types().iter().filter(|entry| has_property(&entry.facts));
+    matching.map(|entry| format!("`{}`", entry.name)).collect::<Vec<_>>().join(" or ")
+}
+
 impl TypeName {
     /// The facts about this type. A type without an entry gets the cautious assumptions for its class.
     pub fn facts(&self) -> &'static TypeFacts {
@@ -59,11 +74,6 @@ impl TypeName {
             None if self.is_agent() => agents::facts(self.as_str()),
             None => self.built_in().map_or(&TypeFacts::UNKNOWN, |entry| &entry.facts),
         }
-    }
-
-    /// Whether this is the type for which `feature` exists.
-    pub fn has(&self, feature: Feature) -> bool {
-        self.facts().feature == Some(feature)
     }
 
     /// The entry, if the type is built in.
@@ -101,7 +111,7 @@ impl TypeName {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::desired::Exclusive;
+    use crate::desired::{Exclusive, ReplicaTracking};
 
     fn facts(name: &str) -> &'static TypeFacts {
         TypeName::new(name).unwrap().facts()
@@ -110,27 +120,49 @@ mod tests {
     #[test]
     fn every_agent_entry_is_found() {
         for (name, entry) in agents::ENTRIES {
-            assert_eq!(facts(name), entry, "{name} is out of order");
+            assert!(std::ptr::eq(facts(name), entry), "{name} is out of order");
         }
+    }
+
+    fn named_parameters(facts: &TypeFacts) -> Vec<&'static str> {
+        let claim = facts.claim.map(|rule| {
+            let (ClaimRule::Address(key) | ClaimRule::Disk(key) | ClaimRule::DiskUnlessShared(key)) = rule;
+            key
+        });
+        let program = match facts.programs {
+            Programs::Command(key) | Programs::ByValue(key, _) => Some(key),
+            Programs::Installation(installation) => Some(installation.bin_directory),
+            Programs::None | Programs::Fixed(_) => None,
+        };
+        let nfs = match facts.nfs {
+            Some(NfsRole::ServerIf(key, _)) => Some(key),
+            _ => None,
+        };
+        let ReplicaFacts { synchronous_count, synchronous_strict, outside_source, .. } = facts.replicas;
+        let storage =
+            [facts.mount_point, facts.mount_options, facts.device, facts.reservation, facts.volume_group];
+        let database = [facts.data_directory, synchronous_count, synchronous_strict, outside_source];
+        let others = [claim, program, nfs, facts.listen, facts.port.map(|port| port.parameter)];
+        let mut keys: Vec<_> = storage.into_iter().chain(database).chain(others).flatten().collect();
+        keys.extend(facts.shared_directories);
+        keys.extend(facts.prerequisites.iter().map(|(key, _)| *key));
+        keys.extend(facts.tls.iter().flat_map(|tls| [tls.url, tls.ca_file, tls.verify]));
+        if let Some(AddressParameters { address, interface, routes, virtual_mac, routed }) = facts.virtual_ip
+        {
+            keys.extend([address, interface, routes, virtual_mac, routed]);
+        }
+        if let Some(container) = facts.container {
+            keys.extend([container.image, container.ports, container.volumes, container.stay_with_volumes]);
+            keys.extend([container.health_command, container.ulimits]);
+            keys.extend(container.cgroup_limits);
+        }
+        keys
     }
 
     #[test]
     fn facts_name_only_parameters_that_the_type_has() {
         for entry in types() {
-            let facts = &entry.facts;
-            let claim = facts.claim.map(|rule| {
-                let (ClaimRule::Address(key) | ClaimRule::Disk(key) | ClaimRule::DiskUnlessShared(key)) =
-                    rule;
-                key
-            });
-            let program = match facts.programs {
-                Programs::Command(key) | Programs::ByValue(key, _) => Some(key),
-                Programs::None | Programs::Fixed(_) => None,
-            };
-            let keys =
-                [claim, program, facts.mount_point, facts.listen, facts.data_directory].into_iter().flatten();
-            let keys = keys.chain(facts.shared_directories.iter().copied());
-            for key in keys.chain(facts.prerequisites.iter().map(|(key, _)| *key)) {
+            for key in named_parameters(&entry.facts) {
                 assert!(
                     entry.parameters.iter().any(|parameter| parameter.name == key),
                     "{}.{key}",
@@ -138,6 +170,25 @@ mod tests {
                 );
             }
         }
+    }
+
+    /// Requests to the replicas are stored in the replica record, which only a tracked resource has.
+    #[test]
+    fn abilities_of_replicas_require_built_in_tracking() {
+        let all =
+            types().iter().map(|entry| &entry.facts).chain(agents::ENTRIES.iter().map(|(_, facts)| facts));
+        for facts in all {
+            if facts.has_rolling_restart || facts.replicas != ReplicaFacts::NONE {
+                assert_eq!(facts.replica_tracking, Some(ReplicaTracking::BuiltIn), "{facts:?}");
+            }
+            assert!(facts.find_restart_settings.is_none() || facts.has_rolling_restart, "{facts:?}");
+        }
+    }
+
+    #[test]
+    fn types_with_a_property_are_named_as_alternatives() {
+        assert_eq!(describe_types(|facts| facts.replicas.are_readable), "`postgresql`");
+        assert_eq!(describe_types(|facts| facts.receives_signals), "`container` or `process`");
     }
 
     /// The planner and its checker both rely on these layers.

@@ -38,7 +38,7 @@ mod volume_groups;
 pub use command_words::programs_of_command;
 pub use container::{ContainerValueError, ImageName, PublishedPort, Volume, container_name};
 pub use container_options::{
-    ByteSize, CGROUP_LIMITS, Capability, ContainerOptionError, CpuLimit, DENIED_CAPABILITIES, Ulimit,
+    ByteSize, Capability, ContainerOptionError, CpuLimit, DENIED_CAPABILITIES, Ulimit,
 };
 pub use device::device_path;
 pub use drill_policy::DrillPolicy;

@@ -8,7 +8,6 @@
 //! is reported but causes no move, because the address would be just as unreachable on another node.
 
 use crate::view::{NodeAvailability, NodeView, View};
-use model::catalogue::Feature;
 use model::desired::{BuiltinCheck, CheckSpec, ClusterSpec, Value};
 use model::{GroupName, Network, NodeName, ResourceName};
 use std::collections::BTreeSet;
@@ -124,16 +123,13 @@ pub(crate) fn virtual_ips_on<'s>(
         .iter()
         .flat_map(|group| group.resources.iter().map(move |resource| (&group.name, resource)));
     let address = |(group, resource): (&'s GroupName, &'s model::desired::ResourceSpec)| {
-        let Some(Value::Text(text)) = resource.parameters.get("address") else { return None };
+        let keys = resource.kind.facts().virtual_ip?;
+        let Some(Value::Text(text)) = resource.parameters.get(keys.address) else { return None };
         let network: Network = text.parse().ok()?;
-        let is_on_interface = matches!(resource.parameters.get("interface"), Some(Value::Text(interface))
+        let is_on_interface = matches!(resource.parameters.get(keys.interface), Some(Value::Text(interface))
             if view.nodes.iter().any(|node| node.interfaces.get(name) == Some(interface)));
         let is_on_network = is_on_interface || nodes.iter().any(|node| network_contains(network, *node));
-        (resource.kind.has(Feature::VirtualIp) && is_on_network).then_some((
-            group,
-            &resource.name,
-            network.address,
-        ))
+        is_on_network.then_some((group, &resource.name, network.address))
     };
     resources.filter_map(address).collect()
 }

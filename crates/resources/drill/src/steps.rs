@@ -8,7 +8,6 @@ use crate::error::{Context as _, DrillError};
 use crate::messages::{self, FromCopy, RUN_DIR, Request};
 use crate::supervisor::limits::{cpu_time, read_counter};
 use journal::Journal;
-use model::catalogue::Feature;
 use monitor_client::{EventReceiver, Monitor, MonitorEvent, Program};
 use process::{Cgroup, Job, ProcessStat, SEARCH_PATH, Termination};
 use resource_api::drill::{DrillFailure, DrillStep};
@@ -142,7 +141,7 @@ async fn next_failure(steps: &[DrillStep], mut events: EventReceiver) -> (usize,
 }
 
 async fn start_and_check(monitor: &Monitor, instance: &Instance, timeout: Duration) -> Outcome {
-    let is_check = instance.kind.has(Feature::HealthCheck);
+    let is_check = instance.kind.facts().checks_services;
     let refused = async {
         sleep(REFUSED_CHECK_TIMEOUT).await;
         if !is_check || !has_refusals() {

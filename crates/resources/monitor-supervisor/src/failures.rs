@@ -2,7 +2,6 @@
 
 use events::Draft;
 use model::TypeName;
-use model::catalogue::Feature;
 use resource_api::error_quote::with_error_quote;
 use resource_api::message::{DuplicateAddress, NoticedBy};
 use resource_api::{CallVerdict, Failure, Outcome, ResourceId, Verb};
@@ -56,7 +55,7 @@ pub(super) fn failure_event(
         } => {
             return None;
         }
-        CallVerdict::Failed { failure: Failure::Conflict } if kind.has(Feature::VirtualIp) => {
+        CallVerdict::Failed { failure: Failure::Conflict } if kind.facts().detects_address_conflicts => {
             events::AddressInUse { resource, kind, problem }.into()
         }
         CallVerdict::Failed { failure: Failure::Corrupt } => {

@@ -4,6 +4,7 @@ use super::command::{self, CommandFacts, CommandStep, InvalidUpdate};
 use super::reboot::{self, RebootCheck, RebootFacts, RebootStep};
 use super::*;
 use RolloutStage::{Applying, Draining, Preparing, Probing, Restarting, Soaking};
+use model::desired::Value;
 use model::stored::{
     FailureRecord, OsUpdateAttempt, OwnershipRecord, OwnershipStage, RebootPolicy, RolloutPurpose,
 };

@@ -3,7 +3,7 @@
 //!
 //! If two groups had the same address, each would run only once, but the address could still be active twice.
 //! That is an error. Two groups with the same mount point work on different nodes, so they only get a warning
-//! and are placed apart where possible. Two PostgreSQL databases cannot be placed apart, because each runs on all of its
+//! and are placed apart where possible. Two replicated databases cannot be placed apart, because each runs on all of its
 //! nodes, so their conflicts are errors. So are those of a load balancer probe.
 
 mod claim;
@@ -13,7 +13,6 @@ use crate::findings::Findings;
 use crate::place::Span;
 use crate::read::{LocatedGroup, LocatedResource};
 use claim::{Claim, resource_claims};
-use model::catalogue::Feature;
 use std::collections::BTreeMap;
 
 /// Two groups, identified by their indexes in the file.
@@ -41,8 +40,14 @@ impl Claimant<'_> {
         self.resource.spec.as_ref().is_some_and(model::desired::ResourceSpec::is_load_balancer_probe)
     }
 
-    fn is_postgresql(&self) -> bool {
-        self.resource.spec.as_ref().is_some_and(|spec| spec.kind.has(Feature::Postgresql))
+    /// If the resource is a database that runs on all of its nodes, the parameter from which `claim` stems.
+    fn database_parameter(&self, claim: &Claim) -> Option<&'static str> {
+        let facts =
+            Some(self.resource.spec.as_ref()?.kind.facts()).filter(|facts| facts.replicas.implies_clone)?;
+        match claim {
+            Claim::DataDirectory(_) => facts.data_directory,
+            _ => facts.port.map(|port| port.parameter).or(facts.listen),
+        }
     }
 }
 
@@ -89,8 +94,7 @@ fn report_conflict(claim: &Claim, first: &Claimant<'_>, second: &Claimant<'_>, f
         findings.error(&second.span, message);
     } else if first.is_probe() || second.is_probe() {
         findings.error(&second.span, format!("{message}; give each load balancer probe its own `port`"));
-    } else if first.is_postgresql() && second.is_postgresql() {
-        let key = if matches!(claim, Claim::DataDirectory(_)) { "data_directory" } else { "port" };
+    } else if let Some(key) = first.database_parameter(claim).and(second.database_parameter(claim)) {
         findings.error(&second.span, format!("{message}; give each database its own `{key}`"));
     } else if first.group_index == second.group_index {
         findings.warning(&second.span, format!("{message}; they conflict on the same node"));

@@ -5,7 +5,6 @@ use super::order::group_name;
 use super::together::runs_on_one_node;
 use crate::findings::Findings;
 use crate::read::{LocatedClones, LocatedGroup};
-use model::catalogue::Feature;
 use model::desired::{Exclusive, ExclusiveClaim, OnFail, SeparationScope};
 
 pub(super) fn check(groups: &[LocatedGroup], links: &Links<'_>, findings: &mut Findings<'_>) {
@@ -108,7 +107,7 @@ fn check_exclusive_resources(group: &LocatedGroup, findings: &mut Findings<'_>) 
             );
             findings.error(&resource.span, message);
         } else if matches!(spec.exclusive_claim(), Some((_, ExclusiveClaim::Disk(_))))
-            || kind.has(Feature::VirtualMachine)
+            || kind.facts().has_unclaimed_disks
         {
             let message = format!(
                 "{} is a clone, so {} is active on several nodes at once; that destroys its data unless each node has \

@@ -1,9 +1,9 @@
-//! Warns of DRBD configurations that cannot fail over.
+//! Warns of configurations of replicated block devices, such as those of DRBD, that cannot fail over.
 
 use crate::findings::Findings;
 use crate::read::LocatedGroup;
 use model::GroupName;
-use model::catalogue::Feature;
+use model::catalogue::ReplicatedDevices;
 use model::desired::{ExclusiveClaim, GroupSpec, ResourceSpec, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,27 +17,45 @@ const REQUIRED_KEYS: [(&str, References); 2] = [
 
 pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     let specs: Vec<&GroupSpec> = groups.iter().filter_map(|group| group.spec.as_ref()).collect();
-    // Without a DRBD resource, DRBD may promote itself when the device is mounted.
-    let drbd_group = specs.iter().find(|spec| has_drbd(spec));
-    let reaching = REQUIRED_KEYS.map(|(key, references)| (key, groups_reaching_drbd(&specs, references)));
+    // Devices that no resource provides are not checked: DRBD may then promote itself when one is mounted.
+    let mut first_providers = BTreeMap::new();
+    for spec in &specs {
+        for devices in spec.resources.iter().filter_map(|resource| resource.kind.facts().replicas.devices) {
+            first_providers.entry(devices).or_insert(&spec.name);
+        }
+    }
+    for (devices, provider) in first_providers {
+        check_devices(groups, &specs, devices, provider, findings);
+    }
+}
+
+fn check_devices(
+    groups: &[LocatedGroup],
+    specs: &[&GroupSpec],
+    devices: ReplicatedDevices,
+    provider: &GroupName,
+    findings: &mut Findings<'_>,
+) {
+    let software = devices.software;
+    let reaching = REQUIRED_KEYS.map(|(key, references)| (key, groups_reaching(specs, devices, references)));
     for (group, spec) in groups.iter().filter_map(|group| Some((group, group.spec.as_ref()?))) {
-        if has_drbd(spec) && spec.replicated_resource().is_none() {
+        if provides_devices(spec, devices) && spec.replicated_resource().is_none() {
             let message = format!(
-                "the DRBD replicas of {} are not tracked, so a stale one can be promoted; it must be a clone with \
-                 `primaries = 1` and one DRBD resource",
+                "the {software} replicas of {} are not tracked, so a stale one can be promoted; it must be a clone \
+                 with `primaries = 1` and one {software} resource",
                 group.label()
             );
             findings.warning(&group.span, message);
         }
-        let Some(drbd_group) = drbd_group.filter(|_| spec.resources.iter().any(mounts_drbd_device)) else {
+        if !spec.resources.iter().any(|resource| mounts_device(resource, devices)) {
             continue;
-        };
+        }
         for (key, names) in &reaching {
             if !names.contains(&spec.name) {
                 let message = format!(
-                    "{} mounts a DRBD device, which fails unless its node is the primary; add \"{}:primary\" to `{key}`",
-                    group.label(),
-                    drbd_group.name
+                    "{} mounts a {software} device, which fails unless its node is the primary; add \
+                     \"{provider}:primary\" to `{key}`",
+                    group.label()
                 );
                 findings.warning(&group.span, message);
             }
@@ -45,23 +63,28 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
     }
 }
 
-fn has_drbd(group: &GroupSpec) -> bool {
-    group.resources.iter().any(|resource| resource.kind.has(Feature::Drbd))
+fn provides_devices(group: &GroupSpec, devices: ReplicatedDevices) -> bool {
+    group.resources.iter().any(|resource| resource.kind.facts().replicas.devices == Some(devices))
 }
 
-fn mounts_drbd_device(resource: &ResourceSpec) -> bool {
-    matches!(resource.exclusive_claim(), Some((_, ExclusiveClaim::Disk(path))) if path.starts_with("/dev/drbd"))
+fn mounts_device(resource: &ResourceSpec, devices: ReplicatedDevices) -> bool {
+    matches!(resource.exclusive_claim(), Some((_, ExclusiveClaim::Disk(path))) if path.starts_with(devices.path_prefix))
 }
 
-/// The groups that have a DRBD resource, or refer to a group with one, directly or through other groups.
-fn groups_reaching_drbd<'g>(all: &[&'g GroupSpec], references: References) -> BTreeSet<&'g GroupName> {
+/// The groups that provide `devices`, or refer to a group that does, directly or through other groups.
+fn groups_reaching<'g>(
+    all: &[&'g GroupSpec],
+    devices: ReplicatedDevices,
+    references: References,
+) -> BTreeSet<&'g GroupName> {
     let mut referrers: BTreeMap<&GroupName, Vec<&GroupName>> = BTreeMap::new();
     for group in all {
         for target in references(group) {
             referrers.entry(&target.group).or_default().push(&group.name);
         }
     }
-    let mut pending: Vec<_> = all.iter().filter(|group| has_drbd(group)).map(|group| &group.name).collect();
+    let mut pending: Vec<_> =
+        all.iter().filter(|group| provides_devices(group, devices)).map(|group| &group.name).collect();
     let mut reaching = BTreeSet::new();
     while let Some(name) = pending.pop() {
         reaching.insert(name);

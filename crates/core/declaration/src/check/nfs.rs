@@ -2,16 +2,10 @@
 
 use crate::findings::Findings;
 use crate::read::LocatedGroup;
-use model::catalogue::Feature;
+use model::catalogue::NfsRole;
 use model::desired::{GroupSpec, ResourceSpec, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-
-/// The parameters of `nfsserver` without which clients cannot reclaim their locks, and what to set them to.
-const RECLAIM_PARAMETERS: [(&str, &str); 2] = [
-    ("nfs_shared_infodir", "a directory on the group's disk"),
-    ("nfs_server_scope", "the group's virtual IP"),
-];
 
 pub(super) fn check(group: &LocatedGroup, findings: &mut Findings<'_>) {
     // The instances of a clone do not move.
@@ -19,8 +13,12 @@ pub(super) fn check(group: &LocatedGroup, findings: &mut Findings<'_>) {
     for located in &group.resources {
         let Some(resource) = &located.spec else { continue };
         let label = located.label();
-        for (parameter, value) in RECLAIM_PARAMETERS {
-            if resource.kind.has(Feature::NfsServer) && !resource.parameters.contains_key(parameter) {
+        let reclaim_parameters = match resource.kind.facts().nfs {
+            Some(NfsRole::Server { reclaim_parameters }) => reclaim_parameters,
+            _ => &[],
+        };
+        for &(parameter, value) in reclaim_parameters {
+            if !resource.parameters.contains_key(parameter) {
                 let message = format!(
                     "NFS clients lose their locks in a failover, because {label} has no `{parameter}`; set it to {value}"
                 );
@@ -59,8 +57,11 @@ fn local_directory(group: &GroupSpec, resource: &ResourceSpec) -> Option<&'stati
 /// If `address` is a virtual IP, returns an export of the group that precedes none of the group's addresses. With
 /// several addresses, each may serve its own exports.
 fn export_after_address<'g>(group: &'g GroupSpec, address: &ResourceSpec) -> Option<&'g ResourceSpec> {
-    let mut exports =
-        group.resources.iter().filter(|resource| resource.kind.has(Feature::NfsExport)).peekable();
+    let mut exports = group
+        .resources
+        .iter()
+        .filter(|resource| resource.kind.facts().nfs == Some(NfsRole::Export))
+        .peekable();
     if !address.is_address() || exports.peek().is_none() {
         return None;
     }

@@ -3,14 +3,15 @@
 use super::links::Link;
 use crate::findings::Findings;
 use crate::read::LocatedGroup;
-use model::catalogue::{Feature, POSTGRESQL};
+use model::catalogue::describe_types;
 use model::desired::GroupSpec;
 
 /// The reason why a group never has a current replica to read from, as the end of a sentence about a reference to it.
 pub(super) fn describe_unreadable(database: &GroupSpec) -> Option<String> {
     let name = &database.name;
-    if !database.resources.iter().any(|resource| resource.kind.has(Feature::Postgresql)) {
-        return Some(format!("refers to group `{name}`, which has no resource of type `{POSTGRESQL}`"));
+    if !database.has_readable_replicas() {
+        let types = describe_types(|facts| facts.replicas.are_readable);
+        return Some(format!("refers to group `{name}`, which has no resource of type {types}"));
     }
     database.is_asynchronous().then(|| {
         format!(

@@ -1,8 +1,8 @@
 //! Determines which running resources a configuration change would interrupt.
 
 use super::groups_by_name;
-use model::catalogue::Feature;
-use model::desired::{ClusterSpec, GroupSpec, PostgresqlSetting, ResourceSpec, Value};
+use model::catalogue::RestartSettings;
+use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,23 +54,14 @@ pub fn interruptions(before: &ClusterSpec, after: &ClusterSpec) -> Vec<String> {
     lines.collect()
 }
 
-/// The restart with which a `postgresql` resource applies its new `settings` by itself, if it needs one.
+/// The restart with which a resource applies its new settings by itself, if it needs one.
 fn describe_rolling_restart(old: &ResourceSpec, new_group: &GroupSpec) -> Option<String> {
-    let settings_of = |resource: &ResourceSpec| -> BTreeMap<String, PostgresqlSetting> {
-        let Some(Value::List(items)) = resource.parameters.get("settings") else { return BTreeMap::new() };
-        let settings = items.iter().filter_map(|item| item.parse::<PostgresqlSetting>().ok());
-        settings.map(|setting| (setting.name.clone(), setting)).collect()
+    let find_restart_settings = old.kind.facts().find_restart_settings?;
+    let new = new_group.resources.iter().find(|new| new.name == old.name)?;
+    let (verb, names) = match find_restart_settings(old, new)? {
+        RestartSettings::Certain(names) => ("is", names.join(", ")),
+        RestartSettings::Possible(names) => ("may be", names.join(", ")),
     };
-    let before = old.kind.has(Feature::Postgresql).then(|| settings_of(old))?;
-    let after = settings_of(new_group.resources.iter().find(|new| new.name == old.name)?);
-    let changed = |is_listed: fn(&PostgresqlSetting) -> bool| {
-        let all = before.values().chain(after.values()).filter(|it| is_listed(it));
-        let names: BTreeSet<&str> =
-            all.filter(|it| before.get(&it.name) != after.get(&it.name)).map(|it| it.name.as_str()).collect();
-        Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())
-    };
-    let certain = changed(PostgresqlSetting::needs_restart).map(|names| ("is", names));
-    let (verb, names) = certain.or_else(|| Some(("may be", changed(|it| it.name.contains('.'))?)))?;
     Some(format!("{verb} restarted for {names}: the replicas one at a time, then the primary"))
 }
 

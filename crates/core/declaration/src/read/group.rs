@@ -82,7 +82,7 @@ fn read_group(
         findings.warning(&delay.span(), message);
     }
     let resources = read_resources(section, registered, resources_so_far, findings);
-    super::postgresql::complete_group(&mut policy, &resources, findings);
+    super::databases::complete_group(&mut policy, &resources, findings);
     let specs = resources.iter().map(|resource| resource.spec.clone()).collect::<Option<Vec<_>>>();
     let spec = name.as_ref().zip(specs).map(|(name, resources)| GroupSpec {
         name: name.value.clone(),

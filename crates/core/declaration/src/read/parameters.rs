@@ -12,7 +12,7 @@ use crate::place::{Located, excerpt};
 use crate::types::ReadValue as _;
 use crate::types::{Parameter, ResourceType, ValueError};
 use crate::value::{TomlValue, describe_type, in_quotes, to_i64};
-use model::catalogue::Feature;
+use model::catalogue::{ParameterError, TlsParameters};
 use model::desired::Value;
 use model::desired::device_path;
 use model::{AbsolutePath, Network, TypeName};
@@ -81,10 +81,14 @@ fn check_combinations(
     findings: &mut Findings<'_>,
 ) {
     check_exactly_one(section, kind, findings);
-    match kind.facts.feature {
-        Some(Feature::HealthCheck) => check_tls_parameters(section, findings),
-        Some(Feature::Container) => super::container::check_parameters(&section.label, parameters, findings),
-        _ => {}
+    if let Some(keys) = kind.facts.tls {
+        check_tls_parameters(section, keys, findings);
+    }
+    let Some(check_parameters) = kind.facts.check_parameters else { return };
+    let given: Vec<_> = parameters.iter().map(|(name, located)| (name.as_str(), &located.value)).collect();
+    for ParameterError { parameter, message } in check_parameters(&section.label, &given) {
+        let located = parameters.iter().find(|(name, _)| *name == parameter);
+        findings.error(located.map_or(&section.span, |(_, value)| &value.span), message);
     }
 }
 
@@ -129,20 +133,21 @@ fn check_exactly_one(section: &Section<'_>, kind: &ResourceType, findings: &mut 
     }
 }
 
-/// Reports TLS parameters of a `health-check` that would have no effect.
-fn check_tls_parameters(section: &Section<'_>, findings: &mut Findings<'_>) {
-    let url = section.get("url").and_then(|url| url.get_ref().as_str());
+/// Reports TLS parameters that would have no effect.
+fn check_tls_parameters(section: &Section<'_>, keys: TlsParameters, findings: &mut Findings<'_>) {
+    let url = section.get(keys.url).and_then(|url| url.get_ref().as_str());
     // The scheme of a URL that contains a secret is checked by the monitor.
     let is_https = url.is_some_and(|url| url.starts_with("https://"))
-        || section.get("url").is_some_and(secrets::is_reference);
-    let is_unverified =
-        section.get("tls_verify").and_then(|verify| verify.get_ref().as_bool()) == Some(false);
-    for name in ["ca_file", "tls_verify"] {
+        || section.get(keys.url).is_some_and(secrets::is_reference);
+    let is_unverified = section.get(keys.verify).and_then(|verify| verify.get_ref().as_bool()) == Some(false);
+    for name in [keys.ca_file, keys.verify] {
         let Some(value) = section.get(name) else { continue };
-        let problem = match name {
-            _ if !is_https => "requires a `url` that starts with https://",
-            "ca_file" if is_unverified => "cannot be combined with `tls_verify = false`",
-            _ => continue,
+        let problem = if !is_https {
+            format!("requires a `{}` that starts with https://", keys.url)
+        } else if name == keys.ca_file && is_unverified {
+            format!("cannot be combined with `{} = false`", keys.verify)
+        } else {
+            continue;
         };
         findings.error(&value.span(), format!("`{name}` of {} {problem}", section.label));
     }

@@ -12,7 +12,7 @@ use crate::nearest::nearest;
 use crate::parse::RESOURCES_MAX;
 use crate::place::{Located, Span, excerpt};
 use crate::types;
-use model::catalogue::Feature;
+use model::catalogue::Layer;
 use model::desired::{AnyOf, Exclusive, ResourceSpec, Value};
 use model::{ResourceName, TypeName};
 use std::collections::BTreeSet;
@@ -74,7 +74,7 @@ pub(crate) fn read_resources(
 /// Warns if `exclusive = "none"` is set for a type that is unsafe to run on two nodes at once.
 fn warn_of_non_exclusive(section: &Section<'_>, kind: &TypeName, findings: &mut Findings<'_>) {
     let is_single_instance = kind.built_in().is_some_and(|entry| entry.facts.is_single_instance);
-    if is_single_instance || kind.has(Feature::LoadBalancerProbe) {
+    if is_single_instance || kind.facts().layer == Layer::Probe {
         let message = format!(
             "exclusive = \"none\" declares that {} can safely run on two nodes at once, which is not true for \
              type `{kind}`",

@@ -2,7 +2,6 @@
 
 use crate::DEFAULT_ONLINE_TIMEOUT;
 use model::catalogue::DrillSupport;
-use model::catalogue::Feature;
 use model::desired::{ClusterSpec, DrillPolicy, ExclusiveClaim, GroupSpec, ResourceSpec};
 use model::{ResourceName, TypeName};
 use resource_api::Instance;
@@ -120,7 +119,7 @@ pub(super) fn started_resources(group: &GroupSpec) -> impl Iterator<Item = &Reso
 /// Dependencies come first. A health check waits for its service, so it follows all others that can start.
 fn start_order(group: &GroupSpec) -> Vec<&ResourceSpec> {
     let mut left: Vec<&ResourceSpec> = group.resources.iter().collect();
-    left.sort_by_key(|resource| resource.kind.has(Feature::HealthCheck));
+    left.sort_by_key(|resource| resource.kind.facts().checks_services);
     let mut order = Vec::new();
     while !left.is_empty() {
         let is_ready = |resource: &&ResourceSpec| {

@@ -2,7 +2,6 @@
 
 use super::plan::{check_drillable, started_resources, virtual_ips};
 use model::ResourceName;
-use model::catalogue::Feature;
 use model::catalogue::Prerequisite;
 use model::desired::{
     ClusterSpec, DrillPolicy, FileScope, GroupSpec, PublishedPort, ResourceSpec, StorageAccess, Value,
@@ -132,19 +131,18 @@ fn requirements(resource: &ResourceSpec, has_own_interfaces: bool) -> Vec<Requir
     let port = |key| text(key).and_then(|address| address.parse().ok()).map(require_tcp_port);
     let interface = |key| text(key).filter(|_| !has_own_interfaces).cloned().map(Requirement::Interface);
     let facts = resource.kind.facts();
-    let found = match facts.feature {
-        Some(Feature::Container) => {
+    let found = match (facts.container, facts.virtual_ip) {
+        (Some(keys), _) => {
             let sources = resource.container_volumes().map(|it| it.host_path().map(Path::to_owned));
             let ports =
-                list("ports").iter().map(|it| it.parse::<PublishedPort>().ok().filter(|it| !it.is_udp));
+                list(keys.ports).iter().map(|it| it.parse::<PublishedPort>().ok().filter(|it| !it.is_udp));
             let ports = ports.map(|port| Some(require_tcp_port(SocketAddr::V4(port?.host))));
             sources.map(|source| source.map(Requirement::Path)).chain(ports).collect()
         }
-        Some(Feature::VirtualIp) if text("interface").is_some() => vec![interface("interface")],
-        Some(Feature::VirtualIp)
-            if !has_own_interfaces && resource.parameters.get("routed") != Some(&Value::Flag(true)) =>
-        {
-            let (address, prefix_len) = text("address").and_then(|it| it.split_once('/')).unwrap_or_default();
+        (_, Some(keys)) if text(keys.interface).is_some() => vec![interface(keys.interface)],
+        (_, Some(keys)) if !has_own_interfaces && !resource.is_routed_address() => {
+            let (address, prefix_len) =
+                text(keys.address).and_then(|it| it.split_once('/')).unwrap_or_default();
             let subnet = address.parse().ok().zip(prefix_len.parse().ok());
             vec![subnet.map(|(address, prefix_len)| Requirement::Subnet(address, prefix_len))]
         }

@@ -1,7 +1,7 @@
 //! Determines whether a group runs as configured.
 
 use super::design::Design;
-use crate::replicas::describe_untracked_drbd;
+use crate::replicas::describe_untracked_devices;
 use model::NodeName;
 use model::desired::{ClusterSpec, GroupSpec, TimeWindow};
 use model::stored::ClusterState;
@@ -86,7 +86,7 @@ pub(super) fn evaluate_health(
         let problems: Vec<_> = known.replication.problems.iter().cloned().chain(blocked).collect();
         Health::Degraded(problems.join("; "))
     } else {
-        describe_untracked_drbd(state, group).or(degradations).map_or(Health::Healthy, Health::Degraded)
+        describe_untracked_devices(state, group).or(degradations).map_or(Health::Healthy, Health::Degraded)
     }
 }
 

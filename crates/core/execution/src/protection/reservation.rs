@@ -2,8 +2,7 @@
 //! shared storage. `docs/design/reservations.md` gives the reasons.
 
 use super::GateGap;
-use model::catalogue::Feature;
-use model::desired::{ExclusiveClaim, ResourceSpec, Value};
+use model::desired::{ExclusiveClaim, ResourceSpec};
 use model::stored::{ClusterState, ReservationRecord};
 use model::{Generation, GroupName, NodeId, ResourceName};
 
@@ -49,9 +48,9 @@ impl InstanceReservations<'_> {
 
     /// The reason why the reservation of a disk is not a fence; `None` if the resource is not meant to have one.
     pub(super) fn gap(self, spec: &ResourceSpec) -> Option<GateGap> {
-        let is_off = matches!(spec.parameters.get("reservation"), Some(Value::Text(text)) if text == "off");
+        let is_off = spec.text_parameter(spec.kind.facts().reservation?) == Some("off");
         let is_device = matches!(spec.exclusive_claim(), Some((_, ExclusiveClaim::Disk(path))) if path.starts_with("/dev/"));
-        if !spec.kind.has(Feature::PhysicalDisk) || is_off || !is_device {
+        if is_off || !is_device {
             return None;
         }
         let record = self.state.reservations.record(self.group, &spec.name);

@@ -3,13 +3,12 @@
 use super::local_resource::LocalResource;
 use super::resource_map::ResourceMap;
 use model::ResourceName;
-use model::catalogue::Feature;
 use model::desired::{GroupSpec, ResourceSpec};
 use planner::State;
 use std::collections::BTreeSet;
 
 pub(super) fn is_virtual_ip(spec: &ResourceSpec) -> bool {
-    spec.kind.has(Feature::VirtualIp)
+    spec.kind.facts().virtual_ip.is_some()
 }
 
 pub(super) fn set_implicit_dependencies(resources: &mut ResourceMap, spec: &GroupSpec) {
@@ -120,7 +119,7 @@ fn possible_dependencies<'a>(
             || resource.spec.is_load_balancer_probe()
             || address.as_ref().is_some_and(|address| {
                 is_virtual_ip(&resource.spec)
-                    || resource.spec.kind.has(Feature::PhysicalDisk)
+                    || resource.spec.kind.facts().device.is_some()
                     || resource.implicit_dependencies.contains(address)
             })
     };

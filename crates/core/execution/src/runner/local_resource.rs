@@ -139,7 +139,7 @@ impl LocalResource {
     pub(super) fn to_instance(&self, group: &GroupName) -> Instance {
         let mut instance = Instance::from_spec(group, &self.spec);
         if self.needs_dirsync {
-            super::mount_options::add_dirsync(&mut instance.parameters);
+            super::mount_options::add_dirsync(&mut instance);
         }
         instance
     }

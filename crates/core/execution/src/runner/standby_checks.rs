@@ -13,8 +13,7 @@ use super::groups::{Groups, select_resources};
 use super::local_group::LocalGroup;
 use super::local_resource::{LocalResource, resource_id};
 use super::ownerships::Ownerships;
-use model::catalogue::Feature;
-use model::desired::{ExclusiveClaim, GroupSpec, ResourceSpec, Value};
+use model::desired::{ExclusiveClaim, GroupSpec, ResourceSpec};
 use model::{Moment, ResourceName};
 use resource_api::{ResourceId, Verb};
 use std::collections::BTreeSet;
@@ -175,8 +174,8 @@ pub(super) fn has_periodic_check(spec: &ResourceSpec) -> bool {
 }
 
 fn is_block_device(spec: &ResourceSpec) -> bool {
-    spec.kind.has(Feature::PhysicalDisk)
-        && matches!(spec.parameters.get("device"), Some(Value::Text(device)) if device.starts_with("/dev/"))
+    let device = spec.kind.facts().device.and_then(|key| spec.text_parameter(key));
+    device.is_some_and(|device| device.starts_with("/dev/"))
 }
 
 /// Whether the validation of the resource is conclusive while the group runs elsewhere.

@@ -1,9 +1,12 @@
 //! The entries of OCF agents, and what the name of an agent shows regardless of its provider.
 
-use super::facts::{
-    ClaimRule, Confinement, DrillSupport, Feature, GateScope, Layer, Prerequisite, TypeFacts,
-};
+use super::facts::{ClaimRule, Confinement, DrillSupport, GateScope, Layer, Prerequisite, TypeFacts};
+use super::network_facts::NfsRole;
+use super::replica_facts::{ReplicaFacts, ReplicatedDevices};
 use crate::desired::{Exclusive, ReplicaTracking, StorageAccess};
+
+/// The name of the agent that runs DRBD, to which the monitor adds its own supervision.
+pub const DRBD_AGENT: &str = "ocf:linbit:drbd";
 
 const AGENT: TypeFacts =
     TypeFacts { gate: GateScope::Processes, drill: DrillSupport::StartedIfConfined, ..TypeFacts::UNKNOWN };
@@ -56,14 +59,14 @@ pub(super) static ENTRIES: &[(&str, TypeFacts)] = &[
     ("ocf:heartbeat:Squid", CONFINED),
     ("ocf:heartbeat:Stateful", CONFINED),
     ("ocf:heartbeat:SysInfo", CONFINED),
-    ("ocf:heartbeat:VirtualDomain", TypeFacts { feature: Some(Feature::VirtualMachine), ..HEARTBEAT }),
+    ("ocf:heartbeat:VirtualDomain", TypeFacts { has_unclaimed_disks: true, ..HEARTBEAT }),
     ("ocf:heartbeat:ZFS", VOLUME),
     ("ocf:heartbeat:apache", CONFINED),
     ("ocf:heartbeat:aws-vpc-move-ip", ADDRESS),
     ("ocf:heartbeat:awsvip", ADDRESS),
     (
         "ocf:heartbeat:exportfs",
-        TypeFacts { feature: Some(Feature::NfsExport), shared_directories: &["directory"], ..HEARTBEAT },
+        TypeFacts { nfs: Some(NfsRole::Export), shared_directories: &["directory"], ..HEARTBEAT },
     ),
     ("ocf:heartbeat:gcp-vpc-move-route", ADDRESS),
     ("ocf:heartbeat:gcp-vpc-move-vip", ADDRESS),
@@ -74,7 +77,12 @@ pub(super) static ENTRIES: &[(&str, TypeFacts)] = &[
     (
         "ocf:heartbeat:nfsserver",
         TypeFacts {
-            feature: Some(Feature::NfsServer),
+            nfs: Some(NfsRole::Server {
+                reclaim_parameters: &[
+                    ("nfs_shared_infodir", "a directory on the group's disk"),
+                    ("nfs_server_scope", "the group's virtual IP"),
+                ],
+            }),
             shared_directories: &["nfs_shared_infodir"],
             ..HEARTBEAT
         },
@@ -95,11 +103,14 @@ pub(super) static ENTRIES: &[(&str, TypeFacts)] = &[
     ("ocf:heartbeat:syslog-ng", CONFINED),
     ("ocf:heartbeat:vsftpd", CONFINED),
     (
-        "ocf:linbit:drbd",
+        DRBD_AGENT,
         TypeFacts {
-            feature: Some(Feature::Drbd),
             layer: Layer::Volume,
             replica_tracking: Some(ReplicaTracking::BuiltIn),
+            replicas: ReplicaFacts {
+                devices: Some(ReplicatedDevices { software: "DRBD", path_prefix: "/dev/drbd" }),
+                ..ReplicaFacts::NONE
+            },
             ..AGENT
         },
     ),

@@ -1,11 +1,14 @@
 //! The entries of the built-in types.
 
 use super::facts::{
-    ClaimRule, Confinement, DrillSupport, Feature, GateScope, Layer, Prerequisite, Programs, TypeFacts,
+    ClaimRule, Confinement, ContainerParameters, DrillSupport, GateScope, Installation, InstallationLayout,
+    Layer, Prerequisite, Programs, TypeFacts,
 };
+use super::network_facts::{AddressParameters, NfsRole, TlsParameters, WildcardPort};
 use super::parameter::{optional, optional_without_default, required};
-use super::{Kind, ResourceType};
-use crate::desired::{Exclusive, ReplicaTracking};
+use super::replica_facts::ReplicaFacts;
+use super::{Kind, ResourceType, container_checks, postgresql_checks};
+use crate::desired::{Exclusive, ReplicaTracking, postgresql_bin_dirs};
 
 /// The name of the built-in type that runs a Podman container.
 pub const CONTAINER: &str = "container";
@@ -75,7 +78,17 @@ pub(super) static TYPES: &[ResourceType] = &[
         ],
         exactly_one: &[],
         facts: TypeFacts {
-            feature: Some(Feature::Container),
+            since_protocol: 3,
+            check_parameters: Some(container_checks::check_parameters),
+            container: Some(ContainerParameters {
+                image: "image",
+                ports: "ports",
+                volumes: "volumes",
+                stay_with_volumes: "stay_with_volumes",
+                health_command: "health_command",
+                ulimits: "ulimits",
+                cgroup_limits: &["memory_limit", "cpus", "pids_limit"],
+            }),
             gate: GateScope::Processes,
             confinement: Confinement::DependsOnVolumes,
             drill: DrillSupport::Started,
@@ -116,6 +129,7 @@ pub(super) static TYPES: &[ResourceType] = &[
         exactly_one: &[],
         facts: TypeFacts {
             listen: Some("listen"),
+            nfs: Some(NfsRole::ServerIf("protocol", "nfs")),
             shared_directories: &["path", "state_directory"],
             prerequisites: &[("path", Prerequisite::Path)],
             programs: Programs::ByValue("protocol", &[("nfs", "ganesha.nfsd"), ("smb", "smbd")]),
@@ -156,7 +170,8 @@ pub(super) static TYPES: &[ResourceType] = &[
         ],
         exactly_one: &["url", "tcp", "command"],
         facts: TypeFacts {
-            feature: Some(Feature::HealthCheck),
+            tls: Some(TlsParameters { url: "url", ca_file: "ca_file", verify: "tls_verify" }),
+            checks_services: true,
             is_passive: true,
             drill: DrillSupport::Started,
             prerequisites: &[("command", Prerequisite::Program), ("ca_file", Prerequisite::Path)],
@@ -175,18 +190,27 @@ pub(super) static TYPES: &[ResourceType] = &[
                 "the interface with an address in the same network",
                 "The network interface for the address.",
             ),
-            optional("routes", Kind::Texts, "[]", "Routes that move with the address."),
-            optional_without_default("virtual_mac", Kind::Text, "A MAC address that moves with the address."),
+            optional("routes", Kind::Texts, "[]", "Routes that move with the address.").since(3),
+            optional_without_default("virtual_mac", Kind::Text, "A MAC address that moves with the address.")
+                .since(3),
             optional(
                 "routed",
                 Kind::Flag,
                 "false",
                 "Whether the node's routing daemon announces the address.",
-            ),
+            )
+            .since(3),
         ],
         exactly_one: &[],
         facts: TypeFacts {
-            feature: Some(Feature::VirtualIp),
+            virtual_ip: Some(AddressParameters {
+                address: "address",
+                interface: "interface",
+                routes: "routes",
+                virtual_mac: "virtual_mac",
+                routed: "routed",
+            }),
+            detects_address_conflicts: true,
             layer: Layer::Address,
             default_exclusive: Exclusive::Gate,
             gate: GateScope::Address,
@@ -213,7 +237,8 @@ pub(super) static TYPES: &[ResourceType] = &[
         ],
         exactly_one: &[],
         facts: TypeFacts {
-            feature: Some(Feature::LoadBalancerProbe),
+            since_protocol: 3,
+            port: Some(WildcardPort { parameter: "port", needs_ipv6: true }),
             layer: Layer::Probe,
             default_exclusive: Exclusive::Gate,
             gate: GateScope::Port,
@@ -271,10 +296,13 @@ pub(super) static TYPES: &[ResourceType] = &[
         ],
         exactly_one: &[],
         facts: TypeFacts {
-            feature: Some(Feature::PhysicalDisk),
             layer: Layer::FileSystem,
             claim: Some(ClaimRule::Disk("device")),
             mount_point: Some("mount_point"),
+            mount_options: Some("options"),
+            device: Some("device"),
+            reservation: Some("reservation"),
+            volume_group: Some("volume_group"),
             is_single_instance: true,
             programs: Programs::Fixed(&["mount", "umount", "fsck", "blkid"]),
             ..TypeFacts::UNKNOWN
@@ -350,12 +378,31 @@ pub(super) static TYPES: &[ResourceType] = &[
         ],
         exactly_one: &[],
         facts: TypeFacts {
-            feature: Some(Feature::Postgresql),
+            since_protocol: 3,
+            check_parameters: Some(postgresql_checks::check_parameters),
             gate: GateScope::Processes,
             confinement: Confinement::Confined,
+            // Replicas connect to the node's address, and clients to a virtual IP.
+            port: Some(WildcardPort { parameter: "port", needs_ipv6: false }),
             data_directory: Some("data_directory"),
             replica_tracking: Some(ReplicaTracking::BuiltIn),
+            replicas: ReplicaFacts {
+                implies_clone: true,
+                are_readable: true,
+                can_reclone: true,
+                synchronous_count: Some("synchronous_replicas"),
+                synchronous_strict: Some("synchronous_strict"),
+                outside_source: Some("source"),
+                devices: None,
+            },
             has_rolling_restart: true,
+            find_restart_settings: Some(postgresql_checks::find_restart_settings),
+            programs: Programs::Installation(Installation {
+                bin_directory: "bin_directory",
+                versions: &(14..=40),
+                bin_dirs: postgresql_bin_dirs,
+                layout: InstallationLayout::Postgresql,
+            }),
             ..TypeFacts::UNKNOWN
         },
     },

@@ -1,13 +1,19 @@
 //! The facts about a resource type that other crates query. A `&str` in these types is the name of a parameter, unless
 //! stated otherwise.
 
+use super::ParameterCheck;
+use super::network_facts::{AddressParameters, NfsRole, TlsParameters, WildcardPort};
+use super::replica_facts::{FindRestartSettings, ReplicaFacts};
 use crate::desired::{Exclusive, ReplicaTracking};
+use std::ops::RangeInclusive;
 
 /// The facts about a resource type.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub struct TypeFacts {
-    /// The logic outside the monitor that exists for this type alone.
-    pub feature: Option<Feature>,
+    /// The first protocol version in which the type may be used.
+    pub since_protocol: u32,
+    /// Checks the values that have their own syntax, and their combinations.
+    pub check_parameters: Option<ParameterCheck>,
     /// The position in the implied start order.
     pub layer: Layer,
     /// The value of `exclusive` if the cluster configuration omits it.
@@ -20,8 +26,30 @@ pub struct TypeFacts {
     pub claim: Option<ClaimRule>,
     /// The directory on which a resource mounts a file system.
     pub mount_point: Option<&'static str>,
+    /// The list of mount options, to which the cluster may add.
+    pub mount_options: Option<&'static str>,
+    /// The device that a resource mounts. The resource needs nothing else, and provides nothing but its file system.
+    pub device: Option<&'static str>,
+    /// A resource reserves its disk and preempts a former owner, unless this parameter is `off`.
+    pub reservation: Option<&'static str>,
+    /// The LVM volume group that a resource reserves and activates.
+    pub volume_group: Option<&'static str>,
+    /// A resource writes to disks that no parameter names, as a virtual machine does.
+    pub has_unclaimed_disks: bool,
     /// The address and port on which a resource listens.
     pub listen: Option<&'static str>,
+    /// The TCP port on which a resource listens on every address of its node.
+    pub port: Option<WildcardPort>,
+    /// The monitor itself adds an address to an interface, so a start needs nothing but the network.
+    pub virtual_ip: Option<AddressParameters>,
+    /// A start fails with a conflict if another host has the resource's address.
+    pub detects_address_conflicts: bool,
+    /// A resource is a client of a URL that may use TLS.
+    pub tls: Option<TlsParameters>,
+    /// The part that a resource has in serving NFS clients.
+    pub nfs: Option<NfsRole>,
+    /// A resource runs in a Podman container.
+    pub container: Option<ContainerParameters>,
     /// The directory in which a database stores its data.
     pub data_directory: Option<&'static str>,
     /// The directories of a file server whose contents must move with the group.
@@ -32,13 +60,19 @@ pub struct TypeFacts {
     pub is_service: bool,
     /// A resource only checks or advertises a service, and keeps no process running.
     pub is_passive: bool,
+    /// A resource checks the services in its `depends_on`. Its start waits for them, and a reload repeats the check.
+    pub checks_services: bool,
     /// A resource has a main process to which `on_publish` can send a signal.
     pub receives_signals: bool,
     /// `None` if the cluster cannot see the replication state.
     pub replica_tracking: Option<ReplicaTracking>,
+    /// The abilities of the replicas, and the parameters that control replication.
+    pub replicas: ReplicaFacts,
     /// The monitor carries out a restart that the replica record requests: the replicas one at a time, then the primary.
     /// For any other type, the leader stops and starts the resource.
     pub has_rolling_restart: bool,
+    /// Finds the changed settings that a resource applies with a rolling restart of its own.
+    pub find_restart_settings: Option<FindRestartSettings>,
     /// How a drill treats a resource that is neither storage nor an address nor a load balancer probe.
     pub drill: DrillSupport,
     /// The type finds its resources without a list of the node's processes, and unmounts nothing, so a drill may run
@@ -53,22 +87,37 @@ pub struct TypeFacts {
 impl TypeFacts {
     /// The cautious assumptions for a type about which nothing is known, such as that of a plug-in.
     pub(super) const UNKNOWN: Self = Self {
-        feature: None,
+        since_protocol: 1,
+        check_parameters: None,
         layer: Layer::Service,
         default_exclusive: Exclusive::Process,
         gate: GateScope::Nothing,
         confinement: Confinement::Unknown,
         claim: None,
         mount_point: None,
+        mount_options: None,
+        device: None,
+        reservation: None,
+        volume_group: None,
+        has_unclaimed_disks: false,
         listen: None,
+        port: None,
+        virtual_ip: None,
+        detects_address_conflicts: false,
+        tls: None,
+        nfs: None,
+        container: None,
         data_directory: None,
         shared_directories: &[],
         is_single_instance: false,
         is_service: false,
         is_passive: false,
+        checks_services: false,
         receives_signals: false,
         replica_tracking: None,
+        replicas: ReplicaFacts::NONE,
         has_rolling_restart: false,
+        find_restart_settings: None,
         drill: DrillSupport::Unsupported,
         ignores_drills: false,
         prerequisites: &[],
@@ -76,29 +125,23 @@ impl TypeFacts {
     };
 }
 
-/// Logic outside the monitor that interprets the parameters of one type. Most types need none.
+/// The parameters of a resource that runs in a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Feature {
-    /// Images, published ports and volumes.
-    Container,
-    /// Warnings for a DRBD device that cannot fail over.
-    Drbd,
-    /// A check that waits for the other resources of its group.
-    HealthCheck,
-    /// A port that follows the state of its group.
-    LoadBalancerProbe,
-    /// Warnings for an export that starts after the address.
-    NfsExport,
-    /// Warnings for an NFS server whose clients cannot reclaim their locks.
-    NfsServer,
-    /// Persistent reservations, volume groups and mount options.
-    PhysicalDisk,
-    /// Settings, ports and installations of PostgreSQL.
-    Postgresql,
-    /// Interfaces, routes, virtual MAC addresses and address conflicts.
-    VirtualIp,
-    /// A warning for a cloned virtual machine.
-    VirtualMachine,
+pub struct ContainerParameters {
+    /// The name of the image.
+    pub image: &'static str,
+    /// The list of published ports.
+    pub ports: &'static str,
+    /// The list of volumes.
+    pub volumes: &'static str,
+    /// The flag that, if `false`, allows a failover despite writable local volumes.
+    pub stay_with_volumes: &'static str,
+    /// The command that checks the service in the container.
+    pub health_command: &'static str,
+    /// The list of process limits.
+    pub ulimits: &'static str,
+    /// The limits that need a cgroup with controllers.
+    pub cgroup_limits: &'static [&'static str],
 }
 
 /// The layer of a resource in the implied order. Lower layers start first.
@@ -188,7 +231,7 @@ pub enum Prerequisite {
 }
 
 /// The programs that the resources of a type run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub enum Programs {
     /// None that the entry can name.
     None,
@@ -198,4 +241,26 @@ pub enum Programs {
     Command(&'static str),
     /// One program for each value of this parameter. The first is the default.
     ByValue(&'static str, &'static [(&'static str, &'static str)]),
+    /// Those of one installation of a database server.
+    Installation(Installation),
+}
+
+/// Where the installations of a database server are. A node may have one for each major version.
+#[derive(Debug, Clone, Copy)]
+pub struct Installation {
+    /// The directory of the programs, which replaces the search.
+    pub bin_directory: &'static str,
+    /// The major versions that are searched for until the cluster has recorded the format of the data.
+    pub versions: &'static RangeInclusive<u32>,
+    /// The directories in which distributions install the programs of a major version, most specific first.
+    pub bin_dirs: fn(u32) -> Vec<String>,
+    /// How the other files are found from the directory of the programs.
+    pub layout: InstallationLayout,
+}
+
+/// The layouts of installations that the search for dependencies can follow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InstallationLayout {
+    /// The server and tools of PostgreSQL, and the libraries of its extensions.
+    Postgresql,
 }

@@ -2,7 +2,6 @@
 //! protocol 3.
 
 use super::{GroupSpec, ResourceSpec, Value};
-use crate::catalogue::Feature;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::num::NonZeroU16;
@@ -192,23 +191,20 @@ pub fn container_name(group: &str, resource: &str) -> String {
 }
 
 impl ResourceSpec {
-    /// Whether the resource has the type `container`.
+    /// Whether the resource runs in a container.
     pub fn is_container(&self) -> bool {
-        self.kind.has(Feature::Container)
+        self.kind.facts().container.is_some()
     }
 
     /// The image name, if the resource is a container.
     pub fn container_image(&self) -> Option<&str> {
-        match self.parameters.get("image") {
-            Some(Value::Text(image)) if self.is_container() => Some(image),
-            _ => None,
-        }
+        self.text_parameter(self.kind.facts().container?.image)
     }
 
     /// The volumes, if the resource is a container.
     pub fn container_volumes(&self) -> impl Iterator<Item = Volume> {
-        let items = match self.parameters.get("volumes") {
-            Some(Value::List(items)) if self.is_container() => items.as_slice(),
+        let items = match self.kind.facts().container.and_then(|keys| self.parameters.get(keys.volumes)) {
+            Some(Value::List(items)) => items.as_slice(),
             _ => &[],
         };
         items.iter().filter_map(|item| item.parse().ok())
@@ -216,11 +212,7 @@ impl ResourceSpec {
 
     /// The mount point, if the resource mounts a file system.
     pub fn mounted_directory(&self) -> Option<&Path> {
-        let key = self.kind.facts().mount_point?;
-        match self.parameters.get(key) {
-            Some(Value::Text(path)) => Some(Path::new(path)),
-            _ => None,
-        }
+        self.text_parameter(self.kind.facts().mount_point?).map(Path::new)
     }
 }
 
@@ -231,8 +223,12 @@ impl GroupSpec {
         let is_mounted_first = |path: &Path| self.mounts_before(container, path);
         let is_local =
             |volume: Volume| volume.is_writable() && !volume.host_path().is_some_and(is_mounted_first);
-        container.parameters.get("stay_with_volumes") != Some(&Value::Flag(false))
-            && container.container_volumes().any(is_local)
+        let stays = container
+            .kind
+            .facts()
+            .container
+            .and_then(|keys| container.parameters.get(keys.stay_with_volumes));
+        stays != Some(&Value::Flag(false)) && container.container_volumes().any(is_local)
     }
 }
 

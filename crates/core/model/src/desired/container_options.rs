@@ -4,9 +4,6 @@ use super::ResourceSpec;
 use std::fmt;
 use std::str::FromStr;
 
-/// The parameters that the cgroup of a container enforces.
-pub const CGROUP_LIMITS: [&str; 3] = ["memory_limit", "cpus", "pids_limit"];
-
 /// The capabilities that no container has, whatever containers.conf says. The lease gate sees only the packets of IP
 /// sockets. These would allow packet sockets, kernel forwarding and tunnels, and access to devices, which no device
 /// cgroup restricts.
@@ -227,7 +224,8 @@ impl fmt::Display for Ulimit {
 impl ResourceSpec {
     /// Whether the resource is a container that needs a cgroup with controllers.
     pub fn has_cgroup_limits(&self) -> bool {
-        self.is_container() && CGROUP_LIMITS.iter().any(|name| self.parameters.contains_key(*name))
+        let limits = self.kind.facts().container.map_or(&[][..], |keys| keys.cgroup_limits);
+        limits.iter().any(|name| self.parameters.contains_key(*name))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{GroupSpec, ResourceSpec};
 use crate::AbsolutePath;
-use crate::catalogue::{DrillSupport, Feature};
+use crate::catalogue::DrillSupport;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::Path;
@@ -126,7 +126,7 @@ impl ResourceSpec {
 
     /// Whether a start of the resource must wait for the group's files.
     pub fn may_read_files(&self) -> bool {
-        !self.is_address() && !self.is_load_balancer_probe() && !self.kind.has(Feature::HealthCheck)
+        !self.is_address() && !self.is_load_balancer_probe() && !self.kind.facts().checks_services
     }
 }
 

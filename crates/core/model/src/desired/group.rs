@@ -97,6 +97,16 @@ pub struct ResourceSpec {
     pub parameters: BTreeMap<String, Value>,
 }
 
+impl ResourceSpec {
+    /// The value of a parameter, if it is set to a string that contains no secret.
+    pub fn text_parameter(&self, name: &str) -> Option<&str> {
+        match self.parameters.get(name)? {
+            Value::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+}
+
 /// The recovery and health check settings of a resource. Durations are in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

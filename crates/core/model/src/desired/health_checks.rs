@@ -1,7 +1,7 @@
 //! Health checks, and the services that they check.
 
 use super::{GroupSpec, OnFail, ResourceSpec, StorageAccess};
-use crate::catalogue::{Feature, GateScope, Layer};
+use crate::catalogue::{GateScope, Layer};
 
 impl ResourceSpec {
     /// Whether a former owner can do no harm with the resource: a TCP or HTTP check only reads, and a DNS update applies
@@ -20,9 +20,9 @@ impl ResourceSpec {
             && self.policy.on_fail != OnFail::Ignore
     }
 
-    /// Whether the resource is a `health-check` that names `service` in its `depends_on`.
+    /// Whether the resource is a health check that names `service` in its `depends_on`.
     pub fn is_check_of(&self, service: &Self) -> bool {
-        self.kind.has(Feature::HealthCheck)
+        self.kind.facts().checks_services
             && self.depends_on.iter().any(|any| any.names().contains(&service.name))
     }
 
@@ -40,13 +40,13 @@ impl ResourceSpec {
 impl GroupSpec {
     /// The services that count as online for as long as their process exists, even if it hangs.
     pub fn unchecked_services(&self) -> impl Iterator<Item = &ResourceSpec> {
-        let checks: Vec<_> = self.resources.iter().filter(|it| it.kind.has(Feature::HealthCheck)).collect();
+        let checks: Vec<_> = self.resources.iter().filter(|it| it.kind.facts().checks_services).collect();
         self.resources.iter().filter(move |service| {
             let facts = service.kind.facts();
             // `web-site` and agents have checks of their own, and a timer or a target has no process.
-            let is_process_only = match service.is_container() {
-                true => !service.parameters.contains_key("health_command"),
-                false => facts.is_service && facts.gate != GateScope::Nothing,
+            let is_process_only = match facts.container {
+                Some(keys) => !service.parameters.contains_key(keys.health_command),
+                None => facts.is_service && facts.gate != GateScope::Nothing,
             };
             is_process_only
                 && service.is_recoverable_service()

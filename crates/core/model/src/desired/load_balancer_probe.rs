@@ -1,17 +1,17 @@
-//! The parameters of the type `load-balancer-probe`, which exists since protocol 3.
+//! The resources that answer the health probes of load balancers.
 
 use super::{ResourceSpec, Value};
-use crate::catalogue::Feature;
+use crate::catalogue::Layer;
 
 impl ResourceSpec {
-    /// Whether the resource has the type `load-balancer-probe`.
+    /// Whether the resource answers the health probes of load balancers.
     pub fn is_load_balancer_probe(&self) -> bool {
-        self.kind.has(Feature::LoadBalancerProbe)
+        self.kind.facts().layer == Layer::Probe
     }
 
     /// The TCP port of a load balancer probe; `None` for other types.
     pub fn probe_port(&self) -> Option<u16> {
-        match self.parameters.get("port") {
+        match self.parameters.get(self.kind.facts().port?.parameter) {
             Some(Value::Number(port)) if self.is_load_balancer_probe() => u16::try_from(*port).ok(),
             _ => None,
         }

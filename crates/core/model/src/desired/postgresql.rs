@@ -1,4 +1,4 @@
-//! The rules for the parameters of the type `postgresql`.
+//! The settings, servers and installations that the parameters of the type `postgresql` name.
 
 /// PostgreSQL settings on which replication depends, or that have a parameter of their own.
 const MANAGED_SETTINGS: [&str; 19] = [
@@ -132,8 +132,8 @@ impl std::str::FromStr for PostgresqlServer {
 }
 
 /// The directories in which distributions install the programs of PostgreSQL `major`, most specific first.
-pub fn postgresql_bin_dirs(major: u32) -> [String; 6] {
-    [
+pub fn postgresql_bin_dirs(major: u32) -> Vec<String> {
+    vec![
         format!("/usr/lib/postgresql/{major}/bin"),
         format!("/usr/pgsql-{major}/bin"),
         format!("/usr/lib/postgresql{major}/bin"),

@@ -1,7 +1,7 @@
 //! Resources that replicate data.
 
 use super::{GroupSpec, ResourceSpec, Value};
-use crate::catalogue::OnChange;
+use crate::catalogue::{OnChange, ReplicaFacts};
 
 /// How the cluster tracks which replicas of a resource are current.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,18 +35,31 @@ impl GroupSpec {
         all.next().filter(|_| all.next().is_none())
     }
 
+    /// The value of the replicated resource's parameter that `select` names.
+    fn replication_parameter(&self, select: fn(&ReplicaFacts) -> Option<&'static str>) -> Option<&Value> {
+        let (resource, _) = self.replicated_resource()?;
+        resource.parameters.get(select(&resource.kind.facts().replicas)?)
+    }
+
     /// Whether the group is configured to keep no replica in sync.
     pub fn is_asynchronous(&self) -> bool {
-        self.replicated_resource()
-            .is_some_and(|(spec, _)| spec.parameters.get("synchronous_replicas") == Some(&Value::Number(0)))
+        self.replication_parameter(|facts| facts.synchronous_count) == Some(&Value::Number(0))
+    }
+
+    /// Whether commits block while no replica is in sync.
+    pub fn is_strictly_synchronous(&self) -> bool {
+        self.replication_parameter(|facts| facts.synchronous_strict) == Some(&Value::Flag(true))
     }
 
     /// Whether the group's instances follow an outside primary until the first promotion.
     pub fn has_outside_source(&self) -> bool {
-        self.replicated_resource().is_some_and(|(spec, tracking)| {
-            tracking == ReplicaTracking::BuiltIn
-                && matches!(spec.parameters.get("source"), Some(Value::List(servers)) if !servers.is_empty())
-        })
+        let source = self.replication_parameter(|facts| facts.outside_source);
+        matches!(source, Some(Value::List(servers)) if !servers.is_empty())
+    }
+
+    /// Whether clients can read from the group's current replicas.
+    pub fn has_readable_replicas(&self) -> bool {
+        self.resources.iter().any(|resource| resource.kind.facts().replicas.are_readable)
     }
 
     /// Whether a replica that lacks acknowledged writes is promoted if no current one is available.

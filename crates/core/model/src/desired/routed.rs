@@ -2,15 +2,15 @@
 
 use super::{ResourceSpec, Value};
 use crate::Generation;
-use crate::catalogue::Feature;
 
 /// The metric of generation 0. It is a round number, so that the generation is easy to read from a routing table.
 const METRIC_BASE: u32 = 4_000_000_000;
 
 impl ResourceSpec {
-    /// Whether the resource is an `ip-address` with `routed = true`.
+    /// Whether the resource is a virtual IP that the routing daemon announces.
     pub fn is_routed_address(&self) -> bool {
-        self.kind.has(Feature::VirtualIp) && self.parameters.get("routed") == Some(&Value::Flag(true))
+        self.kind.facts().virtual_ip.and_then(|keys| self.parameters.get(keys.routed))
+            == Some(&Value::Flag(true))
     }
 }
 

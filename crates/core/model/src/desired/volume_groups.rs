@@ -1,15 +1,11 @@
 //! The LVM volume groups that resources use.
 
-use super::{ResourceSpec, Value};
-use crate::catalogue::Feature;
+use super::ResourceSpec;
 
 impl ResourceSpec {
-    /// The volume group that a `physical-disk` reserves and activates.
+    /// The volume group that the resource reserves and activates.
     pub fn volume_group(&self) -> Option<&str> {
-        match self.parameters.get("volume_group") {
-            Some(Value::Text(name)) if self.kind.has(Feature::PhysicalDisk) => Some(name),
-            _ => None,
-        }
+        self.text_parameter(self.kind.facts().volume_group?)
     }
 }
 

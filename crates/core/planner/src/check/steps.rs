@@ -3,7 +3,7 @@
 use super::{group_view, is_frozen, is_migrating, is_on_available_node, resource_state};
 use crate::plan::{Action, Plan, Step};
 use crate::view::{GroupView, State, View};
-use model::catalogue::{Feature, Layer};
+use model::catalogue::Layer;
 use model::desired::{AnyOf, ClusterSpec, GroupSpec, ResourceSpec};
 use model::{GroupName, NodeName, ResourceName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -244,7 +244,7 @@ fn check_implied_disk_order(
     let has_implied_order =
         resource.depends_on.is_empty() && !resource.policy.unordered && !view.old_defaults;
     let is_plain_disk =
-        |disk: &&ResourceSpec| disk.kind.has(Feature::PhysicalDisk) && disk.depends_on.is_empty();
+        |disk: &&ResourceSpec| disk.kind.facts().device.is_some() && disk.depends_on.is_empty();
     for disk in group.resources.iter().filter(|disk| is_service && has_implied_order && is_plain_disk(disk)) {
         let starts = |other: &Step| step_matches(other, Action::Start, group, &step.node, Some(&disk.name));
         if group_steps.iter().any(|other| starts(other)) && !before.iter().any(|other| starts(other)) {

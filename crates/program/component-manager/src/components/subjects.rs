@@ -1,24 +1,19 @@
 //! Determines the subject of each resource: the name of the set of files that it depends on.
 //!
 //! Resources of one type usually depend on the same files, so they share a subject that is named after the type. A
-//! resource whose parameters name a program or a unit gets a separate subject, and so does each PostgreSQL database.
+//! resource whose parameters name a program or a unit gets a separate subject, and so does each database with a
+//! choice of installations.
 
 use file_dependencies::Root;
-use model::catalogue::Feature;
-use model::catalogue::POSTGRESQL;
-use model::catalogue::{AgentName, Programs};
-use model::desired::{ClusterSpec, ResourceSpec, Value, postgresql_bin_dirs};
+use model::catalogue::{AgentName, Installation, InstallationLayout, Programs};
+use model::desired::{ResourceSpec, Value};
 use model::stored::ClusterState;
 use model::{GroupName, NodeName, TypeName};
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// An agent parameter is assumed to name a program if its name contains one of these strings.
 const PROGRAM_PARAMETER_HINTS: [&str; 5] = ["bin", "exec", "command", "program", "cmd"];
-
-/// The major versions of PostgreSQL that the resource type searches for.
-const POSTGRESQL_VERSIONS: RangeInclusive<u32> = 14..=40;
 
 /// The subject of each resource that can run on a node, and the roots of each subject's dependency search.
 pub(super) struct Subjects {
@@ -35,11 +30,9 @@ pub(super) fn subjects_of_node(state: &ClusterState, node: &NodeName, plugin_hos
     };
     for group in spec.groups.iter().filter(may_own) {
         for resource in &group.resources {
-            let subject = match resource.kind.facts().feature {
-                Some(Feature::Postgresql) => Some(postgresql_subject(state, &group.name, resource)),
-                _ => resource_subject(spec, resource, plugin_host),
+            let Some((name, roots)) = resource_subject(state, &group.name, resource, plugin_host) else {
+                continue;
             };
-            let Some((name, roots)) = subject else { continue };
             subjects.resources.insert(format!("{}/{}", group.name, resource.name), name.clone());
             subjects.roots.entry(name).or_insert(roots);
         }
@@ -49,12 +42,13 @@ pub(super) fn subjects_of_node(state: &ClusterState, node: &NodeName, plugin_hos
 
 /// Returns the subject of a resource and its roots; `None` if the resource depends only on the daemon.
 fn resource_subject(
-    spec: &ClusterSpec,
+    state: &ClusterState,
+    group: &GroupName,
     resource: &ResourceSpec,
     plugin_host: &Path,
 ) -> Option<(String, Vec<Root>)> {
     let kind: &TypeName = &resource.kind;
-    if let Some(library) = spec.library(kind) {
+    if let Some(library) = state.spec.library(kind) {
         let root = Root::Library { path: library.to_path_buf(), host: Some(plugin_host.to_owned()) };
         return Some((format!("plug-in {library}"), vec![root]));
     }
@@ -79,6 +73,9 @@ fn resource_subject(
         Programs::None => kind.unit().map(|unit| (kind.to_string(), vec![Root::Unit(unit.to_owned())])),
         Programs::Command(key) => program(key),
         Programs::Fixed(names) => programs(names),
+        Programs::Installation(installation) => {
+            Some(installation_subject(state, group, resource, installation))
+        }
         Programs::ByValue(key, choices) => {
             let chosen = choices.iter().find(|(value, _)| text(key).as_deref() == Some(value));
             let (value, name) = chosen.or(choices.first())?;
@@ -87,20 +84,25 @@ fn resource_subject(
     }
 }
 
-/// The installation is the one in `bin_directory`, or else that of the database's major version, or else the newest.
+/// The installation is the configured one, or else that of the database's major version, or else the newest.
 /// The subject is named after the group, because the version is unknown until the first promotion.
-fn postgresql_subject(
+fn installation_subject(
     state: &ClusterState,
     group: &GroupName,
     resource: &ResourceSpec,
+    installation: Installation,
 ) -> (String, Vec<Root>) {
     let recorded = state.replicas.get(group).and_then(|record| record.identity.as_ref());
-    let versions = recorded.map_or(POSTGRESQL_VERSIONS, |identity| identity.format..=identity.format);
-    let bin_dirs = match resource.parameters.get("bin_directory") {
-        Some(Value::Text(dir)) => vec![PathBuf::from(dir)],
-        _ => versions.rev().flat_map(postgresql_bin_dirs).map(PathBuf::from).collect(),
+    let versions =
+        recorded.map_or(installation.versions.clone(), |identity| identity.format..=identity.format);
+    let bin_dirs = match resource.text_parameter(installation.bin_directory) {
+        Some(dir) => vec![PathBuf::from(dir)],
+        None => versions.rev().flat_map(installation.bin_dirs).map(PathBuf::from).collect(),
     };
-    (format!("{POSTGRESQL} {group}"), vec![Root::Postgresql(bin_dirs)])
+    let root = match installation.layout {
+        InstallationLayout::Postgresql => Root::Postgresql(bin_dirs),
+    };
+    (format!("{} {group}", resource.kind), vec![root])
 }
 
 fn agent_subject(
@@ -126,6 +128,7 @@ fn agent_subject(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::desired::ClusterSpec;
 
     fn state() -> ClusterState {
         let resource = |name: &str, kind: &str, parameters: &str| {

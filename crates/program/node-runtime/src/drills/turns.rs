@@ -48,7 +48,7 @@ pub(super) async fn run_drill(
 
 fn has_container(plan: &DrillPlan) -> bool {
     plan.steps.iter().any(|step| {
-        matches!(step, DrillStep::Resource { instance, .. } if instance.kind.has(model::catalogue::Feature::Container))
+        matches!(step, DrillStep::Resource { instance, .. } if instance.kind.facts().container.is_some())
     })
 }
 

@@ -2,7 +2,6 @@
 
 use super::GroupFiles;
 use crate::running::with_runner;
-use model::catalogue::Feature;
 use model::desired::{GroupSpec, OnPublish, ResourceSpec};
 use model::stored::FailureRecord;
 use model::{HumanDuration, ResourceName};
@@ -58,7 +57,7 @@ impl<'a> Services<'a> {
         sleep(SETTLE_DELAY).await;
         self.wait_until_online().await?;
         for resource in &self.online {
-            let outcome = match resource.kind.has(Feature::HealthCheck) {
+            let outcome = match resource.kind.facts().checks_services {
                 true => self.call(resource, Verb::Reload, CHECK_TIMEOUT).await,
                 false if resource.publish_action() == OnPublish::Ignore => continue,
                 false => self.call(resource, Verb::IsAlive, CHECK_TIMEOUT).await,
@@ -72,9 +71,8 @@ impl<'a> Services<'a> {
 
     /// Names the services and health checks that were not online, so that nothing shows how they take the files.
     pub(super) fn describe_untried(&self) -> Option<String> {
-        let matters = |it: &&ResourceSpec| {
-            it.publish_action() != OnPublish::Ignore || it.kind.has(Feature::HealthCheck)
-        };
+        let matters =
+            |it: &&ResourceSpec| it.publish_action() != OnPublish::Ignore || it.kind.facts().checks_services;
         let untried = self.group.resources.iter().filter(matters).filter(|it| !self.online.contains(it));
         let names =
             execution::files::list_paths(untried.map(|resource| self.configured_name(&resource.name)));

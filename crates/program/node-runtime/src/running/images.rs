@@ -50,9 +50,7 @@ pub async fn watch_images(running: Arc<LocalResources>) {
             continue;
         };
         let member = node.id().and_then(|id| state.nodes.get(&id));
-        if member.is_some()
-            && !types.get(&state.spec).any(|kind| kind.has(model::catalogue::Feature::Container))
-        {
+        if member.is_some() && !types.get(&state.spec).any(|kind| kind.facts().container.is_some()) {
             (cache, problems, started) = Default::default();
             running.lock().gates.set_images(BTreeMap::new(), BTreeMap::new());
         } else if let Some(member) = member {

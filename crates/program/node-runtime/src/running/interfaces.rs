@@ -4,7 +4,6 @@
 //! interface checks and virtual IPs the loss of a network affects.
 
 use super::LocalResources;
-use model::catalogue::Feature;
 use model::desired::{BuiltinCheck, ClusterSpec, ResourceSpec};
 use netlink::route::{Address, dump_addresses, list_links};
 use netlink::{Protocol, Socket};
@@ -34,7 +33,7 @@ pub async fn watch_interfaces(running: Arc<LocalResources>) {
 
 fn names_interface(spec: &ClusterSpec) -> bool {
     let has_interface = |resource: &ResourceSpec| {
-        resource.kind.has(Feature::VirtualIp) && resource.parameters.contains_key("interface")
+        resource.kind.facts().virtual_ip.is_some_and(|keys| resource.parameters.contains_key(keys.interface))
     };
     spec.checks.iter().any(|check| matches!(check.builtin, Some(BuiltinCheck::Interface(_))))
         || spec.groups.iter().flat_map(|group| &group.resources).any(has_interface)

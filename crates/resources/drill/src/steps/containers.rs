@@ -1,7 +1,6 @@
 //! Adapts the limits of a container to the copy, which has no cgroup controllers and cannot raise a hard limit.
 
-use model::catalogue::Feature;
-use model::desired::{CGROUP_LIMITS, Ulimit, Value};
+use model::desired::{Ulimit, Value};
 use resource_api::Instance;
 use rustix::process::{Resource, getrlimit};
 
@@ -10,12 +9,10 @@ const PODMAN_DEFAULT_LIMIT: u64 = 1 << 20;
 
 /// Removes the cgroup limits of a container, and caps its `ulimits` at the hard limits of this process.
 pub(super) fn within_own_limits(mut instance: Instance) -> Instance {
-    if !instance.kind.has(Feature::Container) {
-        return instance;
-    }
-    instance.parameters.retain(|name, _| !CGROUP_LIMITS.contains(&name.as_str()));
+    let Some(keys) = instance.kind.facts().container else { return instance };
+    instance.parameters.retain(|name, _| !keys.cgroup_limits.contains(&name.as_str()));
     if let Some(Value::List(items)) =
-        instance.parameters.get_mut("ulimits").filter(|list| **list != Value::List(Vec::new()))
+        instance.parameters.get_mut(keys.ulimits).filter(|list| **list != Value::List(Vec::new()))
     {
         // Given any limit, Podman raises these two as well.
         for name in ["nofile=", "nproc="] {

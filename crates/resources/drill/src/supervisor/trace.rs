@@ -5,7 +5,6 @@
 use crate::error::{Context as _, DrillError};
 use crate::mount_table::MountTable;
 use confined::{Dir, DirEntry, descriptor_path};
-use model::catalogue::Feature;
 use model::desired::{Value, Volume};
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
 use observation::replace_bytecode_with_source;
@@ -133,8 +132,8 @@ fn read_new_lines(path: &Path, upper: &DirEntry) -> Option<String> {
 
 fn container_volumes(plan: &DrillPlan) -> Vec<Volume> {
     let lists = plan.steps.iter().filter_map(|step| match step {
-        DrillStep::Resource { instance, .. } if instance.kind.has(Feature::Container) => {
-            instance.parameters.get("volumes")
+        DrillStep::Resource { instance, .. } => {
+            instance.parameters.get(instance.kind.facts().container?.volumes)
         }
         _ => None,
     });

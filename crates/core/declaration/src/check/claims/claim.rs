@@ -2,7 +2,6 @@
 
 use crate::place::Span;
 use crate::read::LocatedResource;
-use model::catalogue::Feature;
 use model::desired::{ExclusiveClaim, PublishedPort, ResourceSpec, Value, normalize_path};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -100,48 +99,39 @@ pub(super) fn resource_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> 
             .data_directory
             .and_then(|key| claim_from(key, |path| Some(Claim::DataDirectory(normalize_path(path))))),
     ];
-    let server_port = spec.kind.has(Feature::Postgresql).then(|| postgresql_port_claim(resource)).flatten();
     cluster_claim
         .into_iter()
         .chain(node_claim.into_iter().flatten())
-        .chain(server_port)
-        .chain(probe_port_claims(resource))
-        .chain(published_port_claims(resource))
+        .chain(wildcard_port_claims(resource, spec).unwrap_or_default())
+        .chain(published_port_claims(resource, spec))
         .collect()
 }
 
-/// A load balancer probe listens on all IPv4 and IPv6 addresses.
-fn probe_port_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> {
-    let port = resource.spec.as_ref().and_then(ResourceSpec::probe_port);
-    let given = resource.parameters.iter().find(|(name, _)| name == "port");
-    let Some((port, (_, given))) = port.zip(given) else { return Vec::new() };
-    let wildcards: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-    wildcards.map(|address| (Claim::Port(SocketAddr::new(address, port)), given.span.clone())).into()
+/// The port on which a resource listens on all addresses. A default port is reported at the resource.
+fn wildcard_port_claims(resource: &LocatedResource, spec: &ResourceSpec) -> Option<Vec<(Claim, Span)>> {
+    let wildcard = spec.kind.facts().port?;
+    let (port, span) = match resource.parameters.iter().find(|(name, _)| name == wildcard.parameter) {
+        None => (spec.kind.find_parameter(wildcard.parameter)?.parse_default()?, &resource.span),
+        Some((_, given)) => match given.value {
+            Value::Number(port) => (u16::try_from(port).ok()?, &given.span),
+            _ => return None,
+        },
+    };
+    let ipv6 = wildcard.needs_ipv6.then_some(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
+    let addresses = std::iter::once(IpAddr::V4(Ipv4Addr::UNSPECIFIED)).chain(ipv6);
+    Some(addresses.map(|address| (Claim::Port(SocketAddr::new(address, port)), span.clone())).collect())
 }
 
 /// The published TCP ports of a container.
-fn published_port_claims(resource: &LocatedResource) -> Vec<(Claim, Span)> {
-    let is_container = resource.spec.as_ref().is_some_and(ResourceSpec::is_container);
-    let Some((_, ports)) = resource.parameters.iter().find(|(name, _)| is_container && name == "ports")
-    else {
+fn published_port_claims(resource: &LocatedResource, spec: &ResourceSpec) -> Vec<(Claim, Span)> {
+    let Some(keys) = spec.kind.facts().container else { return Vec::new() };
+    let Some((_, ports)) = resource.parameters.iter().find(|(name, _)| name == keys.ports) else {
         return Vec::new();
     };
     let Value::List(items) = &ports.value else { return Vec::new() };
     let published = items.iter().filter_map(|item| item.parse::<PublishedPort>().ok());
     let hosts: BTreeSet<_> = published.filter(|port| !port.is_udp).map(|port| port.host).collect();
     hosts.into_iter().map(|host| (Claim::Port(host.into()), ports.span.clone())).collect()
-}
-
-/// The server listens on all addresses, because replicas connect to the node's and clients to a virtual IP.
-fn postgresql_port_claim(resource: &LocatedResource) -> Option<(Claim, Span)> {
-    let (port, span) = match resource.parameters.iter().find(|(name, _)| name == "port") {
-        None => (resource.spec.as_ref()?.kind.find_parameter("port")?.parse_default()?, &resource.span),
-        Some((_, given)) => match given.value {
-            Value::Number(port) => (u16::try_from(port).ok()?, &given.span),
-            _ => return None,
-        },
-    };
-    Some((Claim::Port(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port)), span.clone()))
 }
 
 impl From<ExclusiveClaim> for Claim {

@@ -34,7 +34,7 @@ pub(super) async fn reclone_replica(
     let of_group = state.spec.group(&group).and_then(|spec| find_group_obstacle(&state, spec));
     let of_replica = || {
         let reason = find_replica_obstacle(on.as_str(), &replicas.unwrap_or_default())?;
-        Some((reason, format!("steadfast group show {group}")))
+        Some((reason.to_owned(), format!("steadfast group show {group}")))
     };
     if let Some((reason, next)) = of_group.or_else(of_replica) {
         let text = format!("the replica of group {group} on {on} cannot be cloned again: {reason}");
@@ -47,15 +47,19 @@ pub(super) async fn reclone_replica(
 }
 
 /// The reason, and the next command.
-fn find_group_obstacle(state: &ClusterState, spec: &GroupSpec) -> Option<(&'static str, String)> {
+fn find_group_obstacle(state: &ClusterState, spec: &GroupSpec) -> Option<(String, String)> {
     let is_in_maintenance = state.groups.get(&spec.name).is_some_and(|known| known.maintenance);
     let show = format!("steadfast group show {}", spec.name);
-    if spec.replicated_resource().is_none_or(|(resource, _)| resource.kind.facts().data_directory.is_none()) {
-        Some(("the group has no resource of type `postgresql`", show))
+    if spec.replicated_resource().is_none_or(|(resource, _)| !resource.kind.facts().replicas.can_reclone) {
+        let types = model::catalogue::describe_types(|facts| facts.replicas.can_reclone);
+        Some((format!("the group has no resource of type {types}"), show))
     } else if !state.supports_protocol(RECLONE_PROTOCOL) {
-        Some(("the upgrade of the cluster is not finished", "steadfast cluster upgrade".to_owned()))
+        Some((
+            "the upgrade of the cluster is not finished".to_owned(),
+            "steadfast cluster upgrade".to_owned(),
+        ))
     } else if state.maintenance || state.spec.maintenance || spec.policy.unmanaged || is_in_maintenance {
-        Some(("the group is unmanaged, or in maintenance mode", show))
+        Some(("the group is unmanaged, or in maintenance mode".to_owned(), show))
     } else {
         None
     }

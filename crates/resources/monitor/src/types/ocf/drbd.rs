@@ -55,7 +55,7 @@ impl Drbd {
         let parameter =
             |name: &str| instance.parameters.get(name).map(as_text).filter(|text| !text.is_empty());
         let resource =
-            parameter("drbd_resource").filter(|_| instance.kind.has(model::catalogue::Feature::Drbd))?;
+            parameter("drbd_resource").filter(|_| instance.kind.as_str() == model::catalogue::DRBD_AGENT)?;
         let utilities = Utilities { resource, config_file: parameter("drbdconf") };
         let supervisor = Arc::new(Supervisor::new(instance.id.clone(), context.clone(), utilities));
         Some(Self { task: scheduling::spawn(supervisor.clone().run()), supervisor })

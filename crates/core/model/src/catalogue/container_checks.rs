@@ -1,28 +1,25 @@
 //! The rules for the parameters of the type `container`.
 
-use super::parameters::Parameters;
-use crate::findings::Findings;
-use crate::place::excerpt;
-use model::desired::{ByteSize, Capability, CpuLimit, ImageName, PublishedPort, Ulimit, Value, Volume};
+use super::parameter_check::{GivenParameters, ParameterError, excerpt, find_value};
+use crate::desired::{ByteSize, Capability, CpuLimit, ImageName, PublishedPort, Ulimit, Value, Volume};
 
-/// Checks the values that have their own syntax, and their combinations.
-pub(super) fn check_parameters(label: &str, parameters: &Parameters, findings: &mut Findings<'_>) {
-    let has_health_command = parameters.iter().any(|(name, _)| name == "health_command");
-    for (name, located) in parameters {
-        let items = items_of(&located.value);
-        for (index, item) in items.iter().enumerate() {
-            if let Some(problem) =
-                item_problem(name, item, &items[..index]).or_else(|| contradiction(name, item, parameters))
-            {
-                findings
-                    .error(&located.span, format!("`{}` in `{name}` of {label} {problem}", excerpt(item)));
-                break;
-            }
-        }
+/// Reports the first invalid item of each parameter, and health check settings without a command.
+pub(super) fn check_parameters(label: &str, parameters: &GivenParameters<'_>) -> Vec<ParameterError> {
+    let has_health_command = find_value(parameters, "health_command").is_some();
+    let mut errors = Vec::new();
+    for &(name, value) in parameters {
+        let items = items_of(value);
+        errors.extend(items.iter().enumerate().find_map(|(index, item)| {
+            let problem = item_problem(name, item, &items[..index])
+                .or_else(|| contradiction(name, item, parameters))?;
+            Some(ParameterError::in_item(label, name, item, &problem))
+        }));
         if name.starts_with("health_") && !has_health_command {
-            findings.error(&located.span, format!("`{name}` of {label} requires `health_command`"));
+            let message = format!("`{name}` of {label} requires `health_command`");
+            errors.push(ParameterError { parameter: name.to_owned(), message });
         }
     }
+    errors
 }
 
 fn items_of(value: &Value) -> &[String] {
@@ -34,8 +31,8 @@ fn items_of(value: &Value) -> &[String] {
 }
 
 /// Describes how a valid item contradicts another parameter.
-fn contradiction(parameter: &str, item: &str, parameters: &Parameters) -> Option<String> {
-    let other = |wanted: &str| Some(items_of(&parameters.iter().find(|(name, _)| name == wanted)?.1.value));
+fn contradiction(parameter: &str, item: &str, parameters: &GivenParameters<'_>) -> Option<String> {
+    let other = |wanted: &str| find_value(parameters, wanted).map(items_of);
     match parameter {
         "cap_add" => (other("cap_drop")?.iter().any(|dropped| dropped.parse() == item.parse::<Capability>()))
             .then(|| "is also in `cap_drop`".to_owned()),
