@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use crate::common::{read, sources, written_files};
+use crate::common::{list, metadata, read, root, sources, text, written_files};
 
 /// A longer file has more than one purpose.
 const FILE_LINES_MAX: usize = 600;
@@ -239,4 +239,37 @@ fn tests_skip_only_through_the_lab() {
         .filter(|path| read(path).lines().any(|line| has_word(line, &marker) && !line.contains("_LOG")))
         .collect();
     assert!(offenders.is_empty(), "use `lab::skip` in {offenders:?}");
+}
+
+fn has_tests(source: &str) -> bool {
+    let attributes = ["#[test]", "#[tokio::test", "#[cfg(test)]"];
+    source.lines().any(|line| attributes.iter().any(|attribute| line.trim_start().starts_with(attribute)))
+}
+
+/// Cargo does not run the tests of a library or a program that has `test = false`.
+#[test]
+fn targets_that_are_not_tested_contain_no_tests() {
+    let (metadata, sources) = (metadata(&["--no-deps"]), sources());
+    let (mut offenders, mut checked) = (BTreeSet::new(), 0);
+    for package in list(&metadata, "packages") {
+        let targets = list(package, "targets");
+        let is_kind =
+            |target: &serde_json::Value, kind: &str| list(target, "kind").iter().any(|own| own == kind);
+        let has_library = targets.iter().any(|target| is_kind(target, "lib"));
+        for target in targets.iter().filter(|target| target["test"] == false) {
+            let file =
+                Path::new(text(target, "src_path")).strip_prefix(root()).expect("it is in the workspace");
+            let dir = file.parent().expect("a file is in a directory");
+            // The other files in `src` are modules of the library, if there is one. A build script has none of them.
+            let is_one_file = is_kind(target, "custom-build") || is_kind(target, "bin") && has_library;
+            for path in
+                sources.iter().filter(|path| if is_one_file { *path == file } else { path.starts_with(dir) })
+            {
+                checked += 1;
+                offenders.extend(has_tests(&read(path)).then_some(path));
+            }
+        }
+    }
+    assert!(checked > 0, "no target with `test = false` was recognized");
+    assert!(offenders.is_empty(), "remove `test = false`, or move the tests to `tests/`: {offenders:?}");
 }
