@@ -240,7 +240,7 @@ cluster_stop {
 resources {
     /// Injects a failure into a resource, clears its failure history, or restarts it on its current node.
     RESOURCE_ACTION: Post "/v1/resources/{group}/{resource}/{verb}"
-        path(group: &str, resource: &str, verb: ResourceVerb) -> Changed,
+        path(group: &str, resource: &str, verb: ResourceVerb) -> ResourceActionResult,
         Operator, client(resource_action, CLUSTER_TIMEOUT);
 }
 

@@ -77,7 +77,7 @@ pub use status::{
     TimerProfile, UpDown,
 };
 pub use verbs::{
-    FenceRequest, MaintenanceRequest, MoveRequest, QuorumForce, ResourceVerb, TiebreakerRequest,
-    TiebreakerStatus,
+    FenceRequest, MaintenanceRequest, MoveRequest, QuorumForce, ResourceActionResult, ResourceVerb,
+    TiebreakerRequest, TiebreakerStatus,
 };
 pub use verdicts::{GroupOutlook, GroupQuery, ResourceWait, WaitTerm, WaitTermKind};

@@ -5,7 +5,7 @@
 
 use crate::exit::Exit;
 use crate::failure::CliError;
-use crate::paint::paint;
+use crate::paint::{Tone, paint, sanitize, tone};
 use crate::settings::{self, Color};
 use serde::Serialize;
 use std::io::{self, IsTerminal, Write};
@@ -94,6 +94,11 @@ impl Out {
     /// Prints a line to standard error. Write errors are ignored.
     pub(crate) fn message(&mut self, line: &str) {
         self.write_stderr(&format!("{line}\n"));
+    }
+
+    /// Prints a warning from a node to standard error.
+    pub(crate) fn print_warning(&mut self, text: &str) {
+        self.message(&format!("{} {}", tone("warning:", Tone::Warning), sanitize(text)));
     }
 
     /// Prints newline-terminated lines to standard error, if there are any.

@@ -42,6 +42,10 @@ pub struct ApplyResponse {
     pub protection: BTreeMap<String, super::Protection>,
     /// Warnings about the configuration.
     pub warnings: Vec<Diagnostic>,
+    /// A warning if the node could not confirm before a rollback that its copy of the cluster database is current, as
+    /// without quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_read: Option<String>,
 }
 
 /// The time that another node waits before it takes over a group whose owner is lost.

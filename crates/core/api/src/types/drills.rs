@@ -106,6 +106,10 @@ pub struct DrillOutcome {
     pub reason: String,
     /// The last lines that the services logged.
     pub output: String,
+    /// A warning if the drilled or the requested node could not confirm that its copy of the cluster database is
+    /// current, as without quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_read: Option<String>,
 }
 
 word_enum! {

@@ -108,3 +108,15 @@ impl fmt::Display for ResourceVerb {
         })
     }
 }
+
+/// The result of an operation on a resource.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ResourceActionResult {
+    /// The revision of the cluster database after the operation.
+    pub revision: u64,
+    /// A human-readable description of the result.
+    pub text: String,
+    /// A warning if the node could not confirm that its copy of the cluster database is current, as without quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_read: Option<String>,
+}

@@ -94,6 +94,9 @@ pub(super) async fn report_and_wait(
     let response = response.map_err(|error| rejection_error(error, name))?;
     let client = context.client()?.if_revision(None);
     let out = &mut *context.out;
+    if let Some(warning) = &response.stale_read {
+        out.print_warning(warning);
+    }
     out.message_block(&warnings(name, &response.warnings));
     if !options.format.json {
         print_changes(out, options, &response)?;

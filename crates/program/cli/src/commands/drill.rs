@@ -8,6 +8,7 @@ use crate::paint::{Tone, sanitize, tone};
 use crate::render::wrap;
 use api::{DrillOutcome, DrillRequest, DrillVerdict};
 use model::{GroupName, NodeName};
+use std::collections::BTreeSet;
 
 /// Start services on their standbys, in isolation, to verify that a failover would work
 ///
@@ -47,6 +48,10 @@ pub(crate) async fn run(args: Args, context: &mut Context<'_>) -> Result<Exit, C
     }
     if outcomes.is_empty() {
         context.out.message("the cluster configuration has no groups");
+    }
+    let warnings: BTreeSet<_> = outcomes.iter().filter_map(|outcome| outcome.stale_read.as_ref()).collect();
+    for warning in warnings {
+        context.out.print_warning(warning);
     }
     args.format.print_if_json(&outcomes, context.out)?;
     Ok(exit_code(&outcomes, args.accept))

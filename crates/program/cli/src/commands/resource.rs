@@ -109,6 +109,9 @@ async fn send_action(
     context: &mut Context<'_>,
 ) -> Result<(), CliError> {
     let done = context.client()?.resource_action(found.group, &found.resource.name, verb).await?;
+    if let Some(warning) = &done.stale_read {
+        context.out.print_warning(warning);
+    }
     context.out.message(&done.text);
     format.print_if_json(&done, context.out)
 }

@@ -36,6 +36,7 @@ pub mod rollouts;
 mod rotation;
 pub mod secrets;
 pub mod sessions;
+mod stale_read;
 pub mod status;
 pub mod third_vote;
 pub mod types;

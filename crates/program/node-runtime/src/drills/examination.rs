@@ -42,6 +42,9 @@ pub struct Examination {
     pub finding: Finding,
     /// The last lines that the services logged.
     pub output: String,
+    /// A warning if this node could not confirm that its copy of the cluster database is current, as without quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_read: Option<String>,
 }
 
 /// Asks a node to check and drill a group now.
@@ -268,7 +271,7 @@ pub(super) async fn examine(drills: &Arc<Drills>, group: &GroupSpec, urgency: Ur
 
 impl Examination {
     fn new(verdict: StandbyVerdict, reason: String, output: String) -> Self {
-        Self { finding: Finding { verdict, at: clock::wall(), reason }, output }
+        Self { finding: Finding { verdict, at: clock::wall(), reason }, output, stale_read: None }
     }
 }
 

@@ -84,3 +84,15 @@ fn secrets_that_are_written_to_files_are_not_in_the_document() {
     let public_key = std::fs::read_to_string(dir.path().join("ann.pub")).unwrap();
     assert_eq!(serde_json::from_str::<Value>(&signer.stdout).unwrap()["public_key"], public_key.trim());
 }
+
+#[test]
+fn stale_read_of_a_resource_operation_is_printed_as_a_warning() {
+    let response = json!({"revision": 7, "text": "done", "stale_read": "n1 may be out of date"});
+    let fake = FakeNode::new()
+        .with_response("GET /v1/status", STATUS)
+        .with_response("POST /v1/resources/web/ip/clear", &response.to_string());
+    let done = run(command_for(&fake, "resource clear web/ip --json"));
+    assert_eq!(done.code, Some(0), "{done:?}");
+    assert!(done.stderr.ends_with("warning: n1 may be out of date\ndone\n"), "{done:?}");
+    assert_eq!(serde_json::from_str::<Value>(&done.stdout).unwrap(), response);
+}

@@ -58,6 +58,31 @@ fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
 
 #[test]
 #[ignore = "cargo xtask test"]
+fn responses_report_a_failed_read_barrier() {
+    const WARNING: &str = "n1 used its own copy of the cluster database, which may be out of date";
+    // The group has no standby, so no drill runs.
+    const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\npossible_owners = [\"n2\"]\n";
+    let cluster = in_process!(3);
+    let [n1, n2, n3] = cluster.all();
+    n1.apply(FILE).ok();
+    let roll_back = || n1.run("config rollback --dry-run --skip-validation --json").exited(3);
+    let restart = || n1.request_locally("POST", "/v1/resources/web/app/restart", "").problem();
+    assert!(!roll_back().stdout.contains("stale_read"));
+    assert_eq!(restart().message, "group web has no resource `app`");
+
+    n2.power_off();
+    n3.power_off();
+    n1.until("n2 and n3 are missing", |status| status.quorum.missing == ["n2", "n3"]);
+    for output in [roll_back(), n1.run("drill web --json")] {
+        assert!(output.stdout.contains(&format!("\"stale_read\": \"{WARNING}")), "{output:?}");
+        assert!(output.stderr.contains(&format!("warning: {WARNING}")), "{output:?}");
+    }
+    let problem = restart();
+    assert!(problem.kind == ProblemKind::NotFound && problem.message.contains(WARNING), "{problem:?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn nodes_without_groups_stay_reachable_after_a_change_to_a_faster_profile() {
     let cluster = in_process!(3);
     let nodes = cluster.all::<3>();

@@ -99,10 +99,7 @@ pub(super) async fn apply_text(
     }
     let (next, before) = compared.edited.map_err(|rejection| node_runtime::problems::rejected(&rejection))?;
     let (expected, writes) = (request.if_revision.map(Revision), changed && !request.dry_run);
-    if let Some(expected) = expected.filter(|expected| has_revision_moved(&state, *expected, writes)) {
-        let moved = Rejection::RevisionMoved { expected, current: state.revision };
-        return Err(node_runtime::problems::rejected(&moved).into());
-    }
+    check_expected_revision(&state, expected, writes)?;
     let scrutiny = if changed { scrutiny } else { Scrutiny::None };
     let (validated, corrected) = test_change(&api, (&next, &before), &request.text, scrutiny).await?;
     if has_errors(&validated) {
@@ -118,9 +115,11 @@ pub(super) async fn apply_text(
         revision = node.write(actor, command).await?.revision;
         node.catch_up(revision).await;
     }
-    let (revision, diff, interrupts) = (revision.0, compared.diff, compared.interrupts);
+    let (revision, diff, interrupts, stale_read) = (revision.0, compared.diff, compared.interrupts, None);
     let (takeovers, protection) = summarize_forecast(corrected.unwrap_or(forecast)).await?;
-    Ok(Json(ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings }))
+    let response =
+        ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings, stale_read };
+    Ok(Json(response))
 }
 
 /// The leader's view, and the database as of at least that view. A comparison with an older configuration could find
@@ -138,6 +137,18 @@ fn has_errors(diagnostics: &[declaration::Diagnostic]) -> bool {
 pub(super) fn no_cluster(node: &LocalMember) -> Problem {
     let (text, next) = node.unavailable_reason();
     Problem { next, ..Problem::new(ProblemKind::NoCluster, text) }
+}
+
+fn check_expected_revision(
+    state: &ClusterState,
+    expected: Option<Revision>,
+    writes: bool,
+) -> Result<(), Problem> {
+    if let Some(expected) = expected.filter(|expected| has_revision_moved(state, *expected, writes)) {
+        let moved = Rejection::RevisionMoved { expected, current: state.revision };
+        return Err(node_runtime::problems::rejected(&moved));
+    }
+    Ok(())
 }
 
 /// Whether the local state shows a change since revision `expected`. The local state may lag. It can show that the

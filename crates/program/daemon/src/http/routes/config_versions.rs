@@ -1,6 +1,7 @@
 //! Routes that list, compare and restore the versions of the cluster configuration.
 
 use super::apply;
+use super::stale_read::after_read_barrier;
 use crate::http::caller::{Administrator, Viewer};
 use crate::http::{ApiState, compute};
 use api::{
@@ -108,7 +109,16 @@ pub async fn roll_back(
     Body(request): Body<RollbackRequest>,
 ) -> ApiResult<ApplyResponse> {
     // Without quorum, a dry run uses the local state, and the write fails.
-    drop(api.node.read_barrier().await);
+    let (response, stale_read) =
+        after_read_barrier(&api.node, restore_version(&api, administrator, request)).await?;
+    Ok(Json(ApplyResponse { stale_read, ..response }))
+}
+
+async fn restore_version(
+    api: &ApiState,
+    administrator: Administrator,
+    request: RollbackRequest,
+) -> ApiResult<ApplyResponse> {
     let state = state_with_history(&api.node)?;
     let RollbackRequest { version, dry_run, skip_validation } = request;
     // The previous version is the wrong one after a concurrent change.
@@ -118,7 +128,7 @@ pub async fn roll_back(
         ApplyRequest { text: version_text(&state, version).await?, dry_run, if_revision, skip_validation };
     // A rollback is a repair, and must not wait for a drill.
     let scrutiny = if skip_validation { apply::Scrutiny::None } else { apply::Scrutiny::Validation };
-    apply::apply_text((&api).into(), administrator.0, request, scrutiny).await.map_err(|mut error| {
+    apply::apply_text(api.into(), administrator.0, request, scrutiny).await.map_err(|mut error| {
         for next in error.0.next.iter_mut().filter(|next| *next == apply::validation::NEXT_STEP) {
             "restore another version, or repeat the command with --skip-validation".clone_into(next);
         }

@@ -1,5 +1,6 @@
 //! The route that drills a group now, and the peer requests for drills.
 
+use super::stale_read::{after_read_barrier, describe_stale_read};
 use crate::http::caller::{Operator, Peer};
 use crate::http::{ApiState, peer_endpoints};
 use api::{DrillOutcome, DrillRequest, DrillVerdict, Problem, ProblemKind};
@@ -13,7 +14,7 @@ use execution::drill::verdict::Control;
 use execution::drill::{DRILL_PROTOCOL, StandbyVerdict};
 use model::NodeId;
 use model::desired::GroupSpec;
-use model::stored::{ClusterState, Rejection};
+use model::stored::{Actor, ClusterState, Rejection};
 use node_runtime::drills::Drills;
 use node_runtime::drills::controls::{ControlRequest, run_control};
 use node_runtime::drills::examination::{self, Examination, ExaminationRequest};
@@ -31,9 +32,16 @@ pub async fn drill_group(
     Operator(actor): Operator,
     Body(request): Body<DrillRequest>,
 ) -> ApiResult<Vec<DrillOutcome>> {
-    let node = &api.node;
     // A drill that follows `apply` must use the new definition. Without quorum, it uses the local one.
-    drop(node.read_barrier().await);
+    let (mut outcomes, stale_read) = after_read_barrier(&api.node, drill_nodes(&api, actor, request)).await?;
+    for outcome in outcomes.iter_mut().filter(|outcome| outcome.stale_read.is_none()) {
+        outcome.stale_read.clone_from(&stale_read);
+    }
+    Ok(Json(outcomes))
+}
+
+async fn drill_nodes(api: &ApiState, actor: Actor, request: DrillRequest) -> ApiResult<Vec<DrillOutcome>> {
+    let node = &api.node;
     let state = node.state()?;
     state.cluster.as_ref().ok_or_else(|| super::apply::no_cluster(node))?;
     if !state.supports_protocol(DRILL_PROTOCOL) {
@@ -49,14 +57,14 @@ pub async fn drill_group(
     if nodes.is_empty() {
         let reason = "no standby is up; `--node` drills the owner".to_owned();
         let reason = check_drillable(group).map_or_else(|why| why.to_string(), |()| reason);
-        let (group, verdict) = (request.group, DrillVerdict::Skipped);
-        return Ok(Json(vec![DrillOutcome { group, node: None, verdict, reason, output: String::new() }]));
+        let (group, verdict, output) = (request.group, DrillVerdict::Skipped, String::new());
+        return Ok(Json(vec![DrillOutcome { group, node: None, verdict, reason, output, stale_read: None }]));
     }
     let request = ExaminationRequest {
         group: state.runtime_names.runtime_group(&group.name).clone(),
         accepted_by: request.accept.then(|| actor.to_string()),
     };
-    Ok(Json(futures::future::join_all(nodes.into_iter().map(|id| drill_on(&api, group, &request, id))).await))
+    Ok(Json(futures::future::join_all(nodes.into_iter().map(|id| drill_on(api, group, &request, id))).await))
 }
 
 fn select_nodes(
@@ -92,9 +100,9 @@ async fn drill_on(
         true => Ok(examination::examine_now(&api.drills, request.clone()).await),
         false => node.call(id, peer_endpoints::DRILL, request, PEER_TIMEOUT).await,
     };
-    let inconclusive = |reason: String| (DrillVerdict::Inconclusive, reason, String::new());
-    let (verdict, reason, output) = match examined {
-        Ok(Some(Examination { finding, output })) => {
+    let inconclusive = |reason: String| (DrillVerdict::Inconclusive, reason, String::new(), None);
+    let (verdict, reason, output, stale_read) = match examined {
+        Ok(Some(Examination { finding, output, stale_read })) => {
             let verdict = match finding.verdict {
                 StandbyVerdict::Passed => DrillVerdict::Passed,
                 StandbyVerdict::Partial => DrillVerdict::Partial,
@@ -102,12 +110,19 @@ async fn drill_on(
                 _ if check_drillable(group).is_err() => DrillVerdict::Skipped,
                 StandbyVerdict::Inconclusive | StandbyVerdict::Outdated => DrillVerdict::Inconclusive,
             };
-            (verdict, finding.reason, output)
+            (verdict, finding.reason, output, stale_read)
         }
         Ok(None) => inconclusive("the node has not received the group's configuration yet".to_owned()),
         Err(error) => inconclusive(format!("the node did not respond: {error}")),
     };
-    DrillOutcome { group: group.name.to_string(), node: Some(node.members.name(id)), verdict, reason, output }
+    DrillOutcome {
+        group: group.name.to_string(),
+        node: Some(node.members.name(id)),
+        verdict,
+        reason,
+        output,
+        stale_read,
+    }
 }
 
 /// Lists the footprints of this node's services, for a standby that compares itself with them.
@@ -139,8 +154,10 @@ pub(super) async fn handle_drill(
     _: Peer,
     Body(request): Body<ExaminationRequest>,
 ) -> Json<Option<Examination>> {
-    drop(api.node.read_barrier().await);
-    Json(examination::examine_now(&api.drills, request).await)
+    let stale_read =
+        api.node.read_barrier().await.err().map(|failure| describe_stale_read(&api.node, &failure));
+    let examination = examination::examine_now(&api.drills, request).await;
+    Json(examination.map(|examination| Examination { stale_read, ..examination }))
 }
 
 /// Repeats a drill that has failed on another node.

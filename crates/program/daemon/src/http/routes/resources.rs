@@ -1,14 +1,15 @@
 //! Routes for operations on individual resources.
 
+use super::stale_read::after_read_barrier;
 use crate::http::caller::{Operator, Peer};
 use crate::http::{ApiState, peer_endpoints};
-use api::{Changed, Problem, ProblemKind, ResourceVerb};
+use api::{Changed, Problem, ProblemKind, ResourceActionResult, ResourceVerb};
 use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
 use model::desired::ResourceSpec;
-use model::stored::{ClusterState, Command, OwnershipStage};
+use model::stored::{Actor, ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
 
 use resource_api::ResourceId;
@@ -33,11 +34,23 @@ pub async fn act(
     State(api): State<ApiState>,
     Operator(actor): Operator,
     Path((group, resource, verb)): Path<(String, String, ResourceVerb)>,
+) -> ApiResult<ResourceActionResult> {
+    // The group may just have moved. Without quorum, the local state is the best available.
+    let (Changed { revision, text }, stale_read) =
+        after_read_barrier(&api.node, dispatch_action(&api, actor, &group, &resource, verb)).await?;
+    Ok(Json(ResourceActionResult { revision, text, stale_read }))
+}
+
+/// Writes the operation to the database, or sends it to the owners of the group.
+async fn dispatch_action(
+    api: &ApiState,
+    actor: Actor,
+    group: &str,
+    resource: &str,
+    verb: ResourceVerb,
 ) -> ApiResult<Changed> {
     let node = &api.node;
-    // The group may just have moved. Without quorum, the local state is the best available.
-    drop(node.read_barrier().await);
-    let group = super::groups::existing_group(node, &group)?;
+    let group = super::groups::existing_group(node, group)?;
     let state = node.state()?;
     let spec = state.spec.group(&group);
     let known =
@@ -67,7 +80,7 @@ pub async fn act(
     }
     let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
     for owner in owners {
-        execute_on(&api, owner, &request).await?;
+        execute_on(api, owner, &request).await?;
     }
     let text = match verb {
         ResourceVerb::Fail => format!("a failure was injected into {id}"),

@@ -89,8 +89,6 @@ fn page_after(verb: Verb) -> &'static str {
 async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
     let (actor, subject) = (&visitor.session.actor, Path(intent.subject.clone()));
     let (operator, administrator) = (Operator(actor.clone()), Administrator(actor.clone()));
-    let (group, name) = intent.subject.split_once('/').unwrap_or_default();
-    let resource = |verb| Path((group.to_owned(), name.to_owned(), verb));
     let maintenance = Body(MaintenanceRequest { on: intent.verb == Verb::MaintenanceOn });
     match intent.verb {
         Verb::Move => {
@@ -109,9 +107,9 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
         },
         Verb::ClusterStop => cluster_stop::stop_cluster(visitor.state(), operator).await,
         Verb::ClusterStart => cluster_stop::start_cluster(visitor.state(), operator).await,
-        Verb::Clear => resources::act(visitor.state(), operator, resource(ResourceVerb::Clear)).await,
-        Verb::Restart => resources::act(visitor.state(), operator, resource(ResourceVerb::Restart)).await,
-        Verb::Fail => resources::act(visitor.state(), operator, resource(ResourceVerb::Fail)).await,
+        Verb::Clear => act_on_resource(visitor, operator, intent, ResourceVerb::Clear).await,
+        Verb::Restart => act_on_resource(visitor, operator, intent, ResourceVerb::Restart).await,
+        Verb::Fail => act_on_resource(visitor, operator, intent, ResourceVerb::Fail).await,
         Verb::Drain => nodes::drain(visitor.state(), operator, subject).await,
         Verb::Pause => nodes::pause(visitor.state(), operator, subject).await,
         Verb::Resume => nodes::resume(visitor.state(), operator, subject).await,
@@ -135,6 +133,18 @@ async fn make_change(visitor: &Visitor, intent: &Intent) -> ApiResult<Changed> {
         Verb::Revoke => credentials::revoke(visitor.state(), administrator, subject).await,
         Verb::EndSessions => sessions::end_sessions(visitor.state(), administrator).await,
     }
+}
+
+async fn act_on_resource(
+    visitor: &Visitor,
+    operator: Operator,
+    intent: &Intent,
+    verb: ResourceVerb,
+) -> ApiResult<Changed> {
+    let (group, name) = intent.subject.split_once('/').unwrap_or_default();
+    let Json(result) =
+        resources::act(visitor.state(), operator, Path((group.to_owned(), name.to_owned(), verb))).await?;
+    Ok(Json(Changed { revision: result.revision, text: result.text }))
 }
 
 async fn start_rollout(visitor: &Visitor, request: RolloutRequest) -> ApiResult<Changed> {
