@@ -10,6 +10,7 @@
 //! * [`rotation`]: replacing the cluster's keys.
 //! * [`fence_devices`], [`tiebreaker`]: the devices, and tiebreakers without a process.
 //! * [`liveness`], [`reachability`]: nodes that are alive but unreachable. [`reconcile`]: the voters and their records.
+//! * [`tickle`]: resets the clients of a virtual IP after it has moved.
 //! * [`running`]: the resources of this node, its lease gate and its watchdog. [`types`]: resource types.
 //! * [`leases`]: granting and renewing leases. [`heartbeat`]: failure detection. [`engine`]: runs the database.
 //! * [`planning`]: the planner's inputs. [`forecast`], [`drills`]: whether groups survive the loss of a node.
@@ -66,6 +67,7 @@ pub mod shutdown_progress;
 pub mod status;
 pub mod subsystems;
 pub mod tasks;
+pub mod tickle;
 pub mod tiebreaker;
 pub mod types;
 mod used_types;

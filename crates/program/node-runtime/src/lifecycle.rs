@@ -97,7 +97,7 @@ fn start_machine_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("address lifetimes", running, running::lifetimes::apply_extensions);
     tasks.keep_running("own addresses", running, running::own_addresses::watch_conflicts);
     tasks.keep_running("stray addresses", running, running::strays::watch_addresses);
-    tasks.keep_running("connection tracking", running, running::tickle::track_connections);
+    tasks.keep_running("connection tracking", running, running::virtual_ips::track_connections);
     tasks.keep_running("link states", running, running::link_watch::watch_links);
 }
 
@@ -140,7 +140,7 @@ pub async fn stop(all: &Subsystems, reason: &str) {
     hooks::transitions::finish(&all.group_hooks).await;
     running::watchdog::shut_down(&all.running).await;
     if all.node.config.platform.owns_machine() {
-        running::tickle::flush_connections(&all.running).await;
+        running::virtual_ips::flush_connections(&all.running).await;
     }
     running::shutdown::peers::wait_for_evacuations(&all.running).await;
     outages::flush_history(&all.outages).await;

@@ -43,7 +43,7 @@ pub const USER_ID: PeerEndpoint<Peer, String, Option<u32>> = PeerEndpoint::new("
 /// Sends a note from an agent on the calling node.
 pub const NOTE: PeerEndpoint<Peer, Note, ()> = PeerEndpoint::new("/peer/v1/note");
 
-/// Shares the TCP connections of virtual IPs. The request is a `running::tickle::message::Message`, which is encoded
+/// Shares the TCP connections of virtual IPs. The request is a `tickle::message::Message`, which is encoded
 /// and decoded at normal priority. The peer responds before it has processed the request. Since protocol 3.
 pub const CONNECTIONS: PeerEndpoint<Peer, RawBody, ()> = PeerEndpoint::new("/peer/v1/connections");
 

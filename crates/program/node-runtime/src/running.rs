@@ -28,7 +28,7 @@
 //! * `start_notes`: the start parameters of resources, saved for the next incarnation of the daemon.
 //! * `own_addresses`: this node's own addresses, which are never treated as virtual IPs.
 //! * `strays`: virtual IPs that were added to this node manually.
-//! * `tickle`: resets the clients of a virtual IP after it has moved.
+//! * `virtual_ips`: the input of [`crate::tickle`].
 //! * `service_log`: the input of the outage history. `unfencing`: this node as the target of its fence devices.
 //! * `shutdown`: moving and stopping groups when the daemon shuts down.
 //! * `lost_instances`: OCF notifications about the instances of lost nodes.
@@ -71,9 +71,9 @@ pub mod sleep_inhibitor;
 mod start_notes;
 mod storage;
 pub mod strays;
-pub mod tickle;
 pub(crate) mod unfencing;
 mod units;
+pub(crate) mod virtual_ips;
 pub mod watchdog;
 mod writes;
 
@@ -84,6 +84,7 @@ use crate::local_files::LocalFiles;
 use crate::member::LocalMember;
 use crate::member::write::WriteError;
 use crate::shutdown_progress::ShutdownProgress;
+use crate::tickle::TickleQueue;
 use effects::apply_effects;
 use execution::runner::Backlog;
 use execution::takeover_wait::settings_of;
@@ -122,7 +123,7 @@ pub struct LocalResources {
     /// Resets this machine if nothing else can stop its resources.
     pub watchdog: Watchdog,
     /// The input of the task that tracks the connections of virtual IPs.
-    pub tickles: tickle::TickleQueue,
+    pub tickles: TickleQueue,
     pub(crate) fence_target: FenceTarget,
     pub(crate) service_log: service_log::ServiceLog,
     /// The time at which the leader acknowledged this node's latest report; `None` if that report failed.
@@ -189,7 +190,7 @@ impl LocalResources {
         fences: &Arc<FenceDevices>,
         files: &Arc<LocalFiles>,
     ) -> Arc<Self> {
-        let tickles = tickle::TickleQueue::default();
+        let tickles = TickleQueue::default();
         Arc::new(Self {
             node: node.clone(),
             leading: leading.clone(),

@@ -33,7 +33,7 @@ parameters = { ip = "10.99.0.201", cidr_netmask = "24" }
 const SERVERS: [(&str, &str); 3] = [("10.99.0.200", "0.0.0.0"), ("fd99::200", "::"), ("10.99.0.201", "::")];
 
 /// Makes a daemon log each list that it receives.
-const LOG_LEVELS: &str = "info,openraft=off,node_runtime::running::tickle=debug";
+const LOG_LEVELS: &str = "info,openraft=off,node_runtime::tickle=debug";
 
 /// One idle connection to each virtual IP. Neither end sends anything, so only a tickle can end it.
 struct IdleConnections {

@@ -23,9 +23,9 @@ use node_runtime::running::LocalResources;
 use node_runtime::running::notes::{self, OwnNotes};
 use node_runtime::running::notify::{self, CloneNotification};
 use node_runtime::running::orders::{OrderResult, execute_order, execute_orders};
-use node_runtime::running::tickle::ReceiveError;
 use node_runtime::status::StatusSources;
 use node_runtime::status::groups::ClusterGroups;
+use node_runtime::tickle::ReceiveError;
 use resource_api::Note;
 use std::sync::Arc;
 

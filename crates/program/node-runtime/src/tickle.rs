@@ -8,6 +8,8 @@
 //! thread only passes buffers. Listing, encoding, decoding and sending run at normal priority, on state that is moved
 //! to the blocking thread, so the two share no lock.
 //!
+//! The local resources feed a [`TickleQueue`] with the state of their addresses (`running::virtual_ips`).
+//!
 //! * `tracker`: which addresses to scan, and what to send to whom. `lists`: the bounded lists of connections.
 //! * `peer`: the data that one node has not received yet. `message`: the request. `schedule`: when to send tickles.
 //! * `worker`: one step of the tracker, with its system calls.
@@ -22,7 +24,6 @@ mod tests;
 mod tracker;
 mod worker;
 
-use super::LocalResources;
 use crate::member::LocalMember;
 use crate::peer_endpoints;
 use bytes::Bytes;
@@ -47,9 +48,6 @@ const QUEUE_LEN_MAX: usize = 64;
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The minimum interval between two reads of the runner's addresses. Each read visits every resource.
-const ADDRESS_POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// The maximum time for which a shutdown waits until the last connections have been sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
@@ -104,11 +102,27 @@ impl TickleQueue {
     }
 
     /// Queues connections whose sockets were destroyed without the clients being notified.
-    pub(super) fn add_destroyed(&self, address: IpAddr, connections: Vec<TcpConnection>) {
+    pub(crate) fn add_destroyed(&self, address: IpAddr, connections: Vec<TcpConnection>) {
         if !connections.is_empty() {
             let queue = self.clone();
             scheduling::spawn(async move { queue.send_input(Input::Destroyed(address, connections)).await });
         }
+    }
+
+    /// Queues the current state of all virtual IPs of this node.
+    pub(crate) async fn set_addresses(&self, addresses: BTreeMap<IpAddr, VirtualIpState>) {
+        self.send_input(Input::Addresses(addresses)).await;
+    }
+
+    /// Queues `addresses`, and waits, with a timeout, until the other nodes have the connections of the removed ones.
+    pub(crate) async fn flush_connections(&self, addresses: BTreeMap<IpAddr, VirtualIpState>) {
+        let (done, flushed) = oneshot::channel();
+        let flush = async {
+            self.set_addresses(addresses).await;
+            self.send_input(Input::Flush(done)).await;
+            flushed.await
+        };
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, flush).await;
     }
 
     async fn send_input(&self, input: Input) {
@@ -117,46 +131,10 @@ impl TickleQueue {
     }
 }
 
-/// Shares the connections of this node's virtual IPs, and sends tickle ACKs. Never returns.
-pub async fn track_connections(running: Arc<LocalResources>) {
-    tokio::join!(watch_virtual_ips(&running), drive_worker(&running));
-}
-
-/// Waits, with a timeout, until the other nodes have the connections of the addresses that were just removed.
-pub(crate) async fn flush_connections(running: &LocalResources) {
-    let (done, flushed) = oneshot::channel();
-    let flush = async {
-        running.tickles.send_input(Input::Addresses(read_virtual_ips(running))).await;
-        running.tickles.send_input(Input::Flush(done)).await;
-        flushed.await
-    };
-    let _ = tokio::time::timeout(FLUSH_TIMEOUT, flush).await;
-}
-
-fn read_virtual_ips(running: &LocalResources) -> BTreeMap<IpAddr, VirtualIpState> {
-    running.lock().runner.as_ref().map(execution::Runner::virtual_ips).unwrap_or_default()
-}
-
-async fn watch_virtual_ips(running: &LocalResources) {
-    let mut changes = running.changes.subscribe();
-    let mut reported = BTreeMap::new();
-    loop {
-        let began = std::time::Instant::now();
-        let addresses = read_virtual_ips(running);
-        // With thousands of addresses, this must leave most of the time to the starts.
-        let delay = ADDRESS_POLL_INTERVAL_MIN.max(began.elapsed() * 10);
-        if addresses != reported {
-            reported.clone_from(&addresses);
-            running.tickles.send_input(Input::Addresses(addresses)).await;
-        }
-        tokio::time::sleep(delay).await;
-        // This cannot fail, because `running` owns the sender.
-        let _ = changes.changed().await;
-    }
-}
-
-async fn drive_worker(running: &Arc<LocalResources>) {
-    let mut receiver = running.tickles.receiver.lock().await;
+/// Processes the queue: shares the connections with the other nodes, and sends tickle ACKs. Returns only when the
+/// runtime shuts down.
+pub(crate) async fn drive_worker(node: &Arc<LocalMember>, queue: &TickleQueue) {
+    let mut receiver = queue.receiver.lock().await;
     let (mut worker, mut delay) = (Worker::default(), None);
     loop {
         let mut inputs = Vec::new();
@@ -164,7 +142,7 @@ async fn drive_worker(running: &Arc<LocalResources>) {
             _ = receiver.recv_many(&mut inputs, QUEUE_LEN_MAX) => {}
             () = tokio::time::sleep(delay.unwrap_or_default()), if delay.is_some() => {}
         }
-        let peers = list_peers(&running.node);
+        let peers = list_peers(node);
         let step = scheduling::run_at_normal_priority(move || (worker.run_step(&peers, inputs), worker));
         let output;
         (output, worker) = match step.await.map_err(tokio::task::JoinError::try_into_panic) {
@@ -175,7 +153,7 @@ async fn drive_worker(running: &Arc<LocalResources>) {
         };
         delay = output.delay;
         for (peer, body) in output.requests {
-            scheduling::spawn(send_request(running.clone(), peer, body));
+            scheduling::spawn(send_request(node.clone(), queue.clone(), peer, body));
         }
         for done in output.flushed {
             let _ = done.send(());
@@ -196,11 +174,10 @@ fn list_peers(node: &LocalMember) -> Vec<PeerStatus> {
     peers.map(|(id, _)| status(*id)).collect()
 }
 
-async fn send_request(running: Arc<LocalResources>, peer: NodeId, body: Vec<u8>) {
-    let response =
-        running.node.call(peer, peer_endpoints::CONNECTIONS, &Bytes::from(body), REQUEST_TIMEOUT).await;
+async fn send_request(node: Arc<LocalMember>, queue: TickleQueue, peer: NodeId, body: Vec<u8>) {
+    let response = node.call(peer, peer_endpoints::CONNECTIONS, &Bytes::from(body), REQUEST_TIMEOUT).await;
     if let Err(error) = &response {
         tracing::debug!(%peer, %error, "could not share the connections of virtual IPs");
     }
-    running.tickles.send_input(Input::Response { peer, is_delivered: response.is_ok() }).await;
+    queue.send_input(Input::Response { peer, is_delivered: response.is_ok() }).await;
 }
