@@ -73,6 +73,7 @@ fn modules_of_the_runtime_form_no_cycle() {
     let reexport = graph.values().flatten().find(|used| !graph.contains_key(*used) && *used != "golden");
     assert_eq!(reexport, None, "a re-export hides a dependency; name its module");
     assert!(graph["leases"].contains("running"), "the imports were not recognized");
+    assert!(!graph["leading"].contains("status"), "the execution of plans must not depend on the status");
     assert_eq!(cycles(graph), Graph::new(), "move the shared item into a lower module");
 }
 

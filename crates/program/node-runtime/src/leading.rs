@@ -16,7 +16,6 @@ use crate::leases::Leases;
 use crate::member::LocalMember;
 use crate::planning::{Planning, view};
 use crate::running::{LocalResources, now};
-use crate::status::StatusSources;
 use execution::leader::view::Inputs;
 use execution::leader::{Decisions, Leader, Planned, StepResult};
 use execution::{Reports, RequestKey};
@@ -56,7 +55,6 @@ pub struct PlanExecution {
     running: Arc<LocalResources>,
     leases: Arc<Leases>,
     planning: Arc<Planning>,
-    overview: Arc<StatusSources>,
     /// Limits the concurrent order requests to each node.
     order_permits: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Counts the steps that are being written into the database.
@@ -210,7 +208,6 @@ impl PlanExecution {
         running: &Arc<LocalResources>,
         leases: &Arc<Leases>,
         planning: &Arc<Planning>,
-        overview: &Arc<StatusSources>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: node.clone(),
@@ -219,7 +216,6 @@ impl PlanExecution {
             running: running.clone(),
             leases: leases.clone(),
             planning: planning.clone(),
-            overview: overview.clone(),
             order_permits: Mutex::default(),
             writes_in_flight: AtomicUsize::default(),
             assignment_permits: Semaphore::new(CONCURRENT_ASSIGNMENTS_MAX),

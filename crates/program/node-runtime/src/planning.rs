@@ -7,6 +7,7 @@
 //! Any node can plan on request (`GET /v1/plan`), using the leader's knowledge if the leader is reachable. Only the
 //! leader's own plans are executed; see `leading`.
 
+pub(crate) mod group_states;
 pub mod moves;
 pub mod settled;
 pub mod view;

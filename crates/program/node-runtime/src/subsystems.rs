@@ -95,7 +95,7 @@ subsystems! {
             node, leading, heartbeat_sender, fences, reachability, running, requirements, planning, forecaster
         ),
         pub files: GroupFiles(node, monitors, local_files, running, drills, overview),
-        pub(crate) executor: PlanExecution(node, leading, plan_record, running, leases, planning, overview),
+        pub(crate) executor: PlanExecution(node, leading, plan_record, running, leases, planning),
         pub(crate) node_fencing: NodeFencing(node, leading, fences, leases, planning),
         pub fence_tests: FenceTests(node, fences, overview),
         pub(crate) group_hooks: GroupHooks(node, monitors, shutdown, running),

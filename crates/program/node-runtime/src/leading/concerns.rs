@@ -3,6 +3,7 @@
 //! Each condition is logged once, when it begins. `status` shows it as an alarm for as long as it lasts.
 
 use super::PlanExecution;
+use crate::planning::group_states::group_states;
 use crate::planning::unsafe_takeovers;
 use execution::Reports;
 use model::stored::ClusterState;
@@ -24,8 +25,7 @@ impl ReportedConcerns {
     /// current plan.
     pub(super) fn report_new(&mut self, executor: &PlanExecution, state: &ClusterState, reports: &Reports) {
         let mut current = BTreeSet::new();
-        for (group, state, reason) in crate::status::groups::group_states(&executor.overview, state, reports)
-        {
+        for (group, state, reason) in group_states(&executor.planning, state, reports) {
             if state.is_failed_or_partial() {
                 let concern = Concern::Failed(group.clone());
                 if !self.0.contains(&concern) {

@@ -6,20 +6,18 @@
 use super::StatusSources;
 use crate::drills::evidence;
 use crate::forecast::{self, to_api};
-use crate::member::LocalMember;
-use crate::planning::{Planning, unsafe_takeovers, view};
+use crate::planning::group_states::{GroupInputs, live_reports, map_groups, resource_state};
+use crate::planning::unsafe_takeovers;
 use crate::tiebreaker::slow_witness_alarm;
 use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
-use api::{Alarm, GroupState, GroupStatus, ResourceState, ResourceStatus};
+use api::{Alarm, GroupStatus, ResourceState};
 use execution::forecast::{Forecast, GroupForecast};
-use execution::observation::Unavailability;
-use execution::{InstanceReport, Report, Reports, ResourceReport, protection, takeover_wait};
+use execution::{Reports, ResourceReport, protection, takeover_wait};
 use lease::bound::Protection;
+use model::NodeId;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, GroupRecord, OwnershipRecord};
-use model::{GroupName, NodeId, ResourceName};
-use planner::{Action, GroupReport, NodeAvailability, Plan, State, Step};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,15 +28,6 @@ const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Extends that timeout in a cluster with more than 1,000 groups.
 const LEADER_QUERY_TIME_PER_GROUP: Duration = Duration::from_micros(500);
-
-/// The time for which the status shows the failure of a resource that has recovered.
-const RECENT_FAILURE_PERIOD: Duration = Duration::from_secs(15 * 60);
-
-/// Shown instead of the planner's reason if no plan is available.
-const NO_PLAN_REASON: &str = "no leader with a plan is reachable; showing only this node's local state";
-
-/// The reason of a resource that still runs with its previous parameters, for example in maintenance mode.
-const RESTART_PENDING: &str = "a restart is pending; it still runs with the parameters of its last start";
 
 /// The groups as one node knows them, in the form that is sent to other nodes.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -87,8 +76,8 @@ pub async fn local_groups(
             alarms.extend(super::alarms::unstopped_resource_alarms(&state, report));
             alarms.extend(evidence::drill_alarms(&state, report));
         }
-        let statuses = map_groups(&here, &state, &reports, |known, spec, record| {
-            (known.group_status(spec, record, forecast.get(&spec.name)), known.failed_node(spec, record))
+        let statuses = map_groups(&here.planning, &state, &reports, |known, spec, record| {
+            (group_status(known, spec, record, forecast.get(&spec.name)), failed_node(known, spec, record))
         });
         let (groups, failed_on): (Vec<_>, Vec<_>) = statuses.into_iter().unzip();
         let failed_on = groups.iter().zip(failed_on);
@@ -104,44 +93,6 @@ pub async fn local_groups(
     }
 }
 
-/// The inputs for the status of groups, indexed because a cluster may have a thousand groups.
-struct GroupInputs<'k> {
-    node: &'k LocalMember,
-    state: &'k ClusterState,
-    plan: Option<&'k Plan>,
-    /// The reports of the nodes that are not down.
-    reports: Vec<&'k Report>,
-    planned: BTreeMap<&'k GroupName, &'k GroupReport>,
-    /// The groups with a planned step, not counting starts that wait for a retry delay.
-    moving: BTreeSet<&'k GroupName>,
-}
-
-/// Calls `show` for each configured group, and collects the results.
-fn map_groups<R>(
-    overview: &StatusSources,
-    state: &ClusterState,
-    reports: &Reports,
-    show: impl Fn(&GroupInputs<'_>, &GroupSpec, &GroupRecord) -> R,
-) -> Vec<R> {
-    let plan = overview.leading.plan();
-    let steps = plan.iter().flat_map(|plan| &plan.steps);
-    let known = GroupInputs {
-        node: &overview.node,
-        state,
-        plan: plan.as_deref(),
-        reports: live_reports(&overview.planning, state, reports),
-        planned: plan
-            .iter()
-            .flat_map(|plan| &plan.report.groups)
-            .map(|report| (&report.group, report))
-            .collect(),
-        moving: steps.filter(|step| !waits_to_start(reports, step)).map(|step| &step.group).collect(),
-    };
-    let empty_record = GroupRecord::default();
-    let record = |spec: &GroupSpec| state.groups.get(&spec.name).unwrap_or(&empty_record);
-    state.spec.groups.iter().map(|spec| show(&known, spec, record(spec))).collect()
-}
-
 /// The reports that this node has received as the leader, and its own.
 fn current_reports(overview: &StatusSources, state: &ClusterState) -> Reports {
     let (mut reports, _) = overview.leading.runtime_reports();
@@ -155,15 +106,6 @@ fn current_reports(overview: &StatusSources, state: &ClusterState) -> Reports {
         reports.merge(report);
     }
     reports.with_configured_names(state)
-}
-
-/// The reports of the members that are not down.
-fn live_reports<'r>(planning: &Planning, state: &ClusterState, reports: &'r Reports) -> Vec<&'r Report> {
-    let down = view::node_availabilities(planning, state)
-        .filter(|(.., availability)| *availability == NodeAvailability::Down);
-    let down: BTreeSet<NodeId> = down.map(|(id, ..)| id).collect();
-    let is_live = |report: &&Report| state.nodes.contains_key(&report.node) && !down.contains(&report.node);
-    reports.iter().filter(is_live).collect()
 }
 
 /// The alarms from the forecast. A group that has failed, or waits for a confirmation, has a more specific one already.
@@ -182,172 +124,81 @@ fn forecast_alarms(
     })
 }
 
-/// The state of each group, and the planner's reason for its placement. `state` and `reports` must be the inputs of the
-/// current plan: with newer ones, the reason would describe an earlier state.
-pub fn group_states(
-    overview: &StatusSources,
-    state: &ClusterState,
-    reports: &Reports,
-) -> Vec<(GroupName, GroupState, String)> {
-    map_groups(overview, state, reports, |known, spec, record| {
-        let resources = known.resource_statuses(spec, record);
-        (spec.name.clone(), known.group_state(spec, record, &resources), known.reason(spec))
-    })
+/// A node on which a resource of the group has failed, preferably an owner.
+fn failed_node(known: &GroupInputs<'_>, spec: &GroupSpec, record: &GroupRecord) -> Option<String> {
+    let has_failed = |report: &ResourceReport| resource_state(report) == ResourceState::Failed;
+    let failed =
+        known.instances(spec).into_iter().filter(|(_, copy)| copy.resources.values().any(has_failed));
+    let node = failed.map(|(node, _)| node).max_by_key(|node| record.ownerships.contains_key(node))?;
+    Some(known.node.members.name(node))
 }
 
-impl GroupInputs<'_> {
-    fn reason(&self, spec: &GroupSpec) -> String {
-        match self.plan {
-            Some(_) => self.planned.get(&spec.name).map_or_else(String::new, |report| report.reason.clone()),
-            None => NO_PLAN_REASON.to_owned(),
-        }
+fn group_status(
+    known: &GroupInputs<'_>,
+    spec: &GroupSpec,
+    record: &GroupRecord,
+    forecast: Option<&GroupForecast>,
+) -> GroupStatus {
+    let state = known.state;
+    let resources = known.resource_statuses(spec, record);
+    let owner = record.ownerships.iter().min_by_key(|(id, _)| is_migration_target(record, **id));
+    let bound = owner
+        .map(|(id, copy)| takeover_wait::bound_for_profile(state, state.spec.profile, &spec.name, *id, copy));
+    let home = execution::overview::data_node(state, spec, record);
+    let wait = owner.filter(|_| home.is_none());
+    let wait = wait.and_then(|(id, copy)| {
+        protection::wait_ms(takeover_wait::compute_takeover_wait(state, &spec.name, *id, copy))
+    });
+    let generation = record.ownerships.values().map(|copy| copy.generation.0).max();
+    let owners = owner_names(state, spec, record);
+    GroupStatus {
+        name: spec.name.to_string(),
+        state: known.group_state(spec, record, &resources),
+        owner: GroupStatus::join_owners(&owners),
+        owners,
+        generation: generation.unwrap_or(record.generation.0),
+        reason: known.reason(spec),
+        protected_by: bound.as_ref().map(protected_by),
+        takeover_bound_ms: wait,
+        takeover: bound.zip(owner).map(|(bound, (id, _))| match &home {
+            Some(home) => local_data_explanation(spec, home),
+            None => explain_takeover(known, &bound, *id),
+        }),
+        if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
+        protection: forecast.map(|forecast| protection_with_evidence(known, spec, forecast)),
+        degraded: forecast.and_then(GroupForecast::degradation_reason).map(str::to_owned),
+        primaries: primary_names(known, spec),
+        replication: super::replication::replica_statuses(state, spec, &known.reports),
+        migration: super::migration::migration_status(state, record),
+        resources,
     }
+}
 
-    fn group_state(
-        &self,
-        spec: &GroupSpec,
-        record: &GroupRecord,
-        resources: &[ResourceStatus],
-    ) -> GroupState {
-        // Without a plan, further steps cannot be ruled out.
-        let is_wanted = !self.state.is_wanted_offline(&spec.name);
-        let is_moving = self.plan.map_or(is_wanted, |_| self.moving.contains(&spec.name));
-        group_state(spec, record, resources, is_wanted, is_moving)
-    }
+fn protection_with_evidence(
+    known: &GroupInputs<'_>,
+    spec: &GroupSpec,
+    forecast: &GroupForecast,
+) -> api::Protection {
+    let protection = to_api::protection_to_api(forecast);
+    let evidence =
+        evidence::collect_evidence(known.state, &known.reports, spec, protection.successor.as_deref());
+    api::Protection { evidence, ..protection }
+}
 
-    /// The reports about a group, with the nodes that sent them.
-    fn instances(&self, spec: &GroupSpec) -> Vec<(NodeId, &InstanceReport)> {
-        self.reports.iter().filter_map(|report| Some((report.node, report.groups.get(&spec.name)?))).collect()
+fn explain_takeover(known: &GroupInputs<'_>, bound: &lease::Bound, owner: NodeId) -> String {
+    if !known.state.nodes.get(&owner).is_some_and(|member| member.capabilities.guest) {
+        return bound.to_string();
     }
+    let assumed = known.state.spec.assume_pause_below_ms.map(Duration::from_millis);
+    let limit = model::HumanDuration(assumed.unwrap_or(known.node.timers().in_flight));
+    format!("{bound}\n  the owner is a virtual machine: pauses longer than {limit} are not covered")
+}
 
-    /// A node on which a resource of the group has failed, preferably an owner.
-    fn failed_node(&self, spec: &GroupSpec, record: &GroupRecord) -> Option<String> {
-        let has_failed = |report: &ResourceReport| resource_state(report) == ResourceState::Failed;
-        let failed =
-            self.instances(spec).into_iter().filter(|(_, copy)| copy.resources.values().any(has_failed));
-        let node = failed.map(|(node, _)| node).max_by_key(|node| record.ownerships.contains_key(node))?;
-        Some(self.node.members.name(node))
-    }
-
-    fn resource_statuses(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<ResourceStatus> {
-        let instances = self.instances(spec);
-        let is_owner = |node: NodeId| record.ownerships.contains_key(&node);
-        let statuses = spec.resources.iter().map(|resource| {
-            let reported = instances
-                .iter()
-                .filter_map(|(node, copy)| Some((*node, copy.resources.get(&resource.name)?)));
-            // The obstacle of a standby does not explain the state of a resource on the owner.
-            let reported = reported
-                .filter(|(node, report)| {
-                    report.state != State::Offline || is_owner(*node) || record.ownerships.is_empty()
-                })
-                .max_by_key(|(node, report)| (state_severity(resource_state(report)), is_owner(*node)));
-            let state = match reported.map_or(ResourceState::Offline, |(_, report)| resource_state(report)) {
-                ResourceState::Pending if super::migration::runs_through_migration(record) => {
-                    ResourceState::Online
-                }
-                state => state,
-            };
-            // Messages say "this node", which readers take for the owner.
-            let reason = reported.filter(|(_, report)| !report.text.is_empty()).map(|(node, report)| {
-                match is_owner(node) && (record.ownerships.len() == 1 || state == ResourceState::Online) {
-                    true => report.text.clone(),
-                    false => format!("on {}: {}", self.node.members.name(node), report.text),
-                }
-            });
-            let is_outdated = reported.is_some_and(|(_, report)| report.state == State::Changed);
-            let reason = if is_outdated { Some(RESTART_PENDING.to_owned()) } else { reason };
-            let (name, kind) = (resource.name.to_string(), resource.kind.to_string());
-            let last_failure = self.last_failure(record, &resource.name, state);
-            let observed = instances.iter().filter_map(|(_, copy)| copy.observations.get(&resource.name));
-            let starting = observed.clone().any(|it| it.unavailability == Some(Unavailability::Starting));
-            let left_behind = observed.flat_map(|it| it.state_left_behind(spec));
-            let state_left_behind = left_behind.map(|dir| dir.display().to_string()).collect();
-            ResourceStatus { name, kind, state, reason, last_failure, starting, state_left_behind }
-        });
-        statuses.collect()
-    }
-
-    /// Describes the latest failure of a resource. Its report loses the cause as soon as the resource has stopped.
-    fn last_failure(
-        &self,
-        record: &GroupRecord,
-        name: &ResourceName,
-        state: ResourceState,
-    ) -> Option<String> {
-        let failure = record.failures.iter().rfind(|failure| failure.resource == *name)?;
-        let is_recent = node_data::clock::wall().since(failure.at) < RECENT_FAILURE_PERIOD;
-        let node = execution::overview::node_name(self.state, failure.node)?;
-        (is_recent || state != ResourceState::Online)
-            .then(|| format!("failed on {node} at {}: {}", failure.at, failure.reason))
-    }
-
-    fn group_status(
-        &self,
-        spec: &GroupSpec,
-        record: &GroupRecord,
-        forecast: Option<&GroupForecast>,
-    ) -> GroupStatus {
-        let state = self.state;
-        let resources = self.resource_statuses(spec, record);
-        let owner = record.ownerships.iter().min_by_key(|(id, _)| is_migration_target(record, **id));
-        let bound = owner.map(|(id, copy)| {
-            takeover_wait::bound_for_profile(state, state.spec.profile, &spec.name, *id, copy)
-        });
-        let home = execution::overview::data_node(state, spec, record);
-        let wait = owner.filter(|_| home.is_none());
-        let wait = wait.and_then(|(id, copy)| {
-            protection::wait_ms(takeover_wait::compute_takeover_wait(state, &spec.name, *id, copy))
-        });
-        let generation = record.ownerships.values().map(|copy| copy.generation.0).max();
-        let owners = owner_names(state, spec, record);
-        GroupStatus {
-            name: spec.name.to_string(),
-            state: self.group_state(spec, record, &resources),
-            owner: GroupStatus::join_owners(&owners),
-            owners,
-            generation: generation.unwrap_or(record.generation.0),
-            reason: self.reason(spec),
-            protected_by: bound.as_ref().map(protected_by),
-            takeover_bound_ms: wait,
-            takeover: bound.zip(owner).map(|(bound, (id, _))| match &home {
-                Some(home) => local_data_explanation(spec, home),
-                None => self.explain_takeover(&bound, *id),
-            }),
-            if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
-            protection: forecast.map(|forecast| self.protection(spec, forecast)),
-            degraded: forecast.and_then(GroupForecast::degradation_reason).map(str::to_owned),
-            primaries: self.primaries(spec),
-            replication: super::replication::replica_statuses(state, spec, &self.reports),
-            migration: super::migration::migration_status(state, record),
-            resources,
-        }
-    }
-
-    fn protection(&self, spec: &GroupSpec, forecast: &GroupForecast) -> api::Protection {
-        let protection = to_api::protection_to_api(forecast);
-        let evidence =
-            evidence::collect_evidence(self.state, &self.reports, spec, protection.successor.as_deref());
-        api::Protection { evidence, ..protection }
-    }
-
-    fn explain_takeover(&self, bound: &lease::Bound, owner: NodeId) -> String {
-        if !self.state.nodes.get(&owner).is_some_and(|member| member.capabilities.guest) {
-            return bound.to_string();
-        }
-        let assumed = self.state.spec.assume_pause_below_ms.map(Duration::from_millis);
-        let limit = model::HumanDuration(assumed.unwrap_or(self.node.timers().in_flight));
-        format!("{bound}\n  the owner is a virtual machine: pauses longer than {limit} are not covered")
-    }
-
-    fn primaries(&self, spec: &GroupSpec) -> Option<Vec<String>> {
-        spec.policy.clones.filter(|clones| clones.primaries > 0)?;
-        let promoted = self
-            .reports
-            .iter()
-            .filter(|report| report.groups.get(&spec.name).is_some_and(|copy| copy.primary));
-        Some(promoted.map(|report| self.node.members.name(report.node)).collect())
-    }
+fn primary_names(known: &GroupInputs<'_>, spec: &GroupSpec) -> Option<Vec<String>> {
+    spec.policy.clones.filter(|clones| clones.primaries > 0)?;
+    let promoted =
+        known.reports.iter().filter(|report| report.groups.get(&spec.name).is_some_and(|copy| copy.primary));
+    Some(promoted.map(|report| known.node.members.name(report.node)).collect())
 }
 
 /// Explains why a group is not taken over when only one node has its data.
@@ -371,63 +222,6 @@ fn owner_names(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> 
 
 fn is_migration_target(record: &GroupRecord, node: NodeId) -> bool {
     record.migration.as_ref().is_some_and(|migration| migration.target == node)
-}
-
-/// Whether a step starts a resource that has failed to start and is waiting for its retry delay.
-fn waits_to_start(reports: &Reports, step: &Step) -> bool {
-    let instances = reports.iter().filter_map(|report| report.groups.get(&step.group));
-    let of_step =
-        |copy: &InstanceReport| step.resource.as_ref().and_then(|name| copy.resources.get(name)).cloned();
-    step.action == Action::Start
-        && instances.filter_map(of_step).any(|resource| resource.awaits_start_retry())
-}
-
-fn resource_state(report: &ResourceReport) -> ResourceState {
-    match report.state {
-        State::Starting if report.awaits_start_retry() => ResourceState::Failed,
-        State::Offline => ResourceState::Offline,
-        State::Online | State::Changed => ResourceState::Online,
-        State::Starting | State::Stopping | State::Unknown => ResourceState::Pending,
-        State::Failed | State::StopFailed => ResourceState::Failed,
-    }
-}
-
-/// The severity of a resource state. For a clone, the most severe state of any instance is shown.
-fn state_severity(state: ResourceState) -> u8 {
-    match state {
-        ResourceState::Failed => 3,
-        ResourceState::Pending => 2,
-        ResourceState::Online => 1,
-        _ => 0,
-    }
-}
-
-fn group_state(
-    spec: &GroupSpec,
-    record: &GroupRecord,
-    resources: &[ResourceStatus],
-    is_wanted: bool,
-    is_moving: bool,
-) -> GroupState {
-    let count = |state: ResourceState| resources.iter().filter(|resource| resource.state == state).count();
-    let optional = |resource: &ResourceStatus| {
-        spec.resources
-            .iter()
-            .any(|declared| declared.name.as_str() == resource.name && declared.policy.optional)
-    };
-    let needed = resources.iter().filter(|resource| !optional(resource));
-    let all_online = needed.clone().all(|resource| resource.state == ResourceState::Online)
-        && count(ResourceState::Online) > 0;
-    match () {
-        () if all_online || (resources.is_empty() && !record.ownerships.is_empty()) => GroupState::Online,
-        // Failures are not shown while recovery is in progress.
-        () if count(ResourceState::Pending) > 0 || is_moving => GroupState::Pending,
-        () if count(ResourceState::Online) > 0 => GroupState::Partial,
-        () if count(ResourceState::Failed) > 0 => GroupState::Failed,
-        // The group should be online, but is not running anywhere after earlier failures.
-        () if is_wanted && !record.failures.is_empty() => GroupState::Failed,
-        () => GroupState::Offline,
-    }
 }
 
 /// The name of the protection that determines the takeover delay.

@@ -21,8 +21,3 @@ pub(super) fn migration_status(cluster: &ClusterState, record: &GroupRecord) -> 
     };
     Some(MigrationStatus { state, target: node_name(cluster, target)?.to_string(), reason })
 }
-
-/// Whether the group is being migrated and keeps running meanwhile.
-pub(super) fn runs_through_migration(record: &GroupRecord) -> bool {
-    record.migration.as_ref().is_some_and(|migration| migration.stage != MigrationStage::Aborted)
-}
