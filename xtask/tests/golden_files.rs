@@ -62,7 +62,7 @@ fn listed_types(text: &str) -> BTreeSet<String> {
 fn every_stored_or_sent_type_has_a_golden_file() {
     let openapi: Value =
         serde_json::from_str(&read(Path::new("crates/core/api/openapi.json"))).expect("the document is JSON");
-    let in_model_tests = listed_types(&read(Path::new("crates/core/model/tests/formats/desired.rs")));
+    let in_model_tests = listed_types(&read(Path::new("crates/core/model/tests/formats/mod.rs")));
     let (mut missing, mut count) = (String::new(), 0);
     for path in product_files() {
         if !path.starts_with("crates") || path.starts_with("crates/testing") || path.starts_with(MODEL_STORED)

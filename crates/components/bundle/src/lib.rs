@@ -26,13 +26,13 @@ pub mod read;
 pub mod source_dir;
 pub mod write;
 
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 mod hashed;
 mod header;
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use check::ManifestError;
 pub use read::{BundleError, BundleReader};

@@ -19,9 +19,6 @@ mod diff;
 mod directories;
 mod error;
 mod format;
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 mod install;
 mod installation;
 mod private_keys;
@@ -31,6 +28,9 @@ mod scan;
 #[cfg(test)]
 mod tests;
 mod tree;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use accounts::Accounts;
 pub use archive::{Archive, CONTENT_BYTES_MAX, ENTRIES_MAX};

@@ -21,13 +21,13 @@ pub mod endpoint;
 pub mod endpoints;
 pub mod forecast;
 #[cfg(test)]
-#[path = "../../model/tests/formats/mod.rs"]
-mod golden;
-#[cfg(test)]
 mod openapi;
 pub mod types;
 pub mod verb;
 mod word;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use types::*;
 pub use word::UnknownWord;

@@ -26,9 +26,6 @@ mod diagnostic;
 mod diff;
 pub mod edit;
 mod findings;
-#[cfg(test)]
-#[path = "../../model/tests/formats/mod.rs"]
-mod golden;
 mod imported;
 mod invisible;
 pub mod keys;
@@ -47,6 +44,9 @@ mod syntax;
 mod types;
 mod unchecked;
 mod value;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use against::{check_against, check_protocol, check_secrets};
 pub use agents::{TypeDescriptions, check_agents, check_agents_offline};

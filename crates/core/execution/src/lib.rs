@@ -29,9 +29,6 @@ pub mod fencing;
 pub mod files;
 pub mod forecast;
 pub mod former_members;
-#[cfg(test)]
-#[path = "../../model/tests/formats/mod.rs"]
-mod golden;
 pub mod images;
 pub mod leader;
 pub mod member;
@@ -47,6 +44,9 @@ pub mod reservations;
 pub mod runner;
 pub mod shutdown;
 pub mod takeover_wait;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use executor::{Dispatch, Executor, RequestKey};
 pub use order::{InstanceReport, ObservedFailure, Order, Report, ReportAck, Reports, ResourceReport};

@@ -9,9 +9,6 @@
 //! * `spans`: when each instance served. `periods`: when the group was online, down or offline.
 //! * `phases`: the parts of an outage. `view`: the response of the API.
 
-#[cfg(test)]
-#[path = "../../model/tests/formats/mod.rs"]
-mod golden;
 mod observation;
 mod periods;
 mod phases;
@@ -22,6 +19,9 @@ mod store;
 mod tests;
 mod tracker;
 mod view;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use observation::{
     BATCH_LEN_MAX, Batch, BatchAck, Fact, FileHeader, Instance, Loss, Observation, StopCause, VersionVector,

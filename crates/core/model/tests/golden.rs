@@ -9,12 +9,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 #![allow(clippy::disallowed_methods, reason = "the tests read golden files")]
 
-#[path = "formats/desired.rs"]
-mod desired;
-#[path = "formats/faults.rs"]
-mod faults;
-#[path = "formats/mod.rs"]
-mod golden;
+mod formats;
 mod samples;
 
 use model::Incarnation;

@@ -22,9 +22,6 @@
 pub mod check;
 mod conditions;
 pub mod foresight;
-#[cfg(test)]
-#[path = "../../model/tests/formats/mod.rs"]
-mod golden;
 mod held_primary;
 pub mod hypothesis;
 mod ids;
@@ -43,6 +40,9 @@ pub mod resilience;
 mod sequence;
 pub mod verdicts;
 mod view;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use conditions::{FailoverConditions, SharedPower};
 pub use migration::Migration;

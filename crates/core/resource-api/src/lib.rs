@@ -28,9 +28,6 @@ pub mod deadline;
 pub mod drill;
 pub mod error_quote;
 pub mod frame;
-#[cfg(test)]
-#[path = "../../model/tests/formats/mod.rs"]
-mod golden;
 pub mod instance;
 pub mod latest;
 pub mod listener;
@@ -43,6 +40,9 @@ pub mod replication;
 pub mod reservation;
 pub mod unit_note;
 pub mod verb;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use check::ParameterProblem;
 pub use cluster::Cluster;

@@ -16,7 +16,7 @@
 //! Suggested reading order: [`machine`], [`engine`], then a scenario of the `sim` crate.
 
 pub mod engine;
-#[cfg(test)]
-#[path = "../../model/tests/formats/mod.rs"]
-mod golden;
 pub mod machine;
+
+#[cfg(test)]
+use test_support::golden;

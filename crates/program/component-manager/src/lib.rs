@@ -12,13 +12,13 @@
 pub mod bundles;
 pub mod components;
 mod error;
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 pub mod guard;
 mod node;
 pub mod peer_endpoints;
 pub mod rollouts;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use error::{CallError, DatabaseClosed, RequestError, WriteError};
 pub use node::{Cluster, Host, Node, Placement, Workload};

@@ -17,13 +17,13 @@
 
 mod component_host;
 pub mod fuzzing;
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 pub mod http;
 mod limits;
 mod logs;
 mod startup;
+
+#[cfg(test)]
+use test_support::golden;
 
 use node_data::{data_dir, identity};
 use node_runtime::config::{self, Config};

@@ -19,15 +19,15 @@ pub mod data_dir;
 pub mod disk_space;
 pub mod event_log;
 mod file_watch;
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 mod history_file;
 pub mod identity;
 pub mod idle;
 mod node_mask;
 pub mod plan_record;
 mod write_probe;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use acknowledged::AcknowledgedFile;
 pub use data_dir::DataDir;

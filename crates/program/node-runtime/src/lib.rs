@@ -34,9 +34,6 @@ pub mod fence_devices;
 pub mod files;
 pub mod force;
 pub mod forecast;
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 pub mod heartbeat;
 pub mod heartbeat_sender;
 pub mod hello;
@@ -72,5 +69,8 @@ pub mod tiebreaker;
 pub mod types;
 mod used_types;
 pub mod vote_state;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use member::write::{NoQuorumError, WriteError};

@@ -17,9 +17,6 @@
 mod copy;
 mod error;
 mod footprint;
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 mod image_layers;
 mod messages;
 mod mount_table;
@@ -29,6 +26,9 @@ mod sandbox;
 mod selinux;
 mod steps;
 mod supervisor;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use error::DrillError;
 pub use footprint::{Scan, find_added_port_in_use};

@@ -19,9 +19,6 @@
 mod deadlines;
 mod degradation;
 pub mod fuzzing;
-#[cfg(test)]
-#[path = "../../../core/model/tests/formats/mod.rs"]
-mod golden;
 mod inbox;
 mod kind;
 mod outbox;
@@ -32,6 +29,9 @@ mod types;
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+use test_support::golden;
 
 pub use session::serve;
 pub use types::Registry;

@@ -1,4 +1,10 @@
-//! Compares a text with the file that records it. `UPDATE_GOLDEN=1` rewrites the files instead.
+//! Compares a text, or the JSON format of a type, with the file that records it. `UPDATE_GOLDEN=1` rewrites the files
+//! instead.
+
+mod samples;
+
+pub use crate::formats;
+pub use samples::{SampleCheck, check_file, check_samples};
 
 use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! Tests that the shared golden check detects missing samples and incompatible changes.
 
-use crate::golden::check_samples;
+use super::check_samples;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
