@@ -3,13 +3,10 @@
 //! Certificates are loaded for each check, and sessions are not resumed. A replaced CA file or an expired server
 //! certificate therefore affects the next check.
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
+use server_trust::ServerTrust;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,40 +39,22 @@ impl Trust {
     }
 
     fn client_config(&self) -> Result<ClientConfig, String> {
-        let (roots, pinned) = match self {
-            Self::SystemRoots => (Some(system_roots()?), Vec::new()),
-            Self::CaFile(path) => {
-                read_ca_file(path).map(|(roots, all)| (Some(roots), all)).map_err(|error| {
-                    let path = path.display();
-                    format!(
-                        "cannot use `ca_file` {path}: {error}; install the CA certificate there in PEM format"
-                    )
-                })?
-            }
-            Self::Unverified => (None, Vec::new()),
+        let trust = match self {
+            Self::SystemRoots => ServerTrust::load_system_roots()
+                .ok_or("this node has no CA certificates; install `ca-certificates`, or set `ca_file`")?,
+            Self::CaFile(path) => read_ca_file(path).map_err(|error| {
+                let path = path.display();
+                format!(
+                    "cannot use `ca_file` {path}: {error}; install the CA certificate there in PEM format"
+                )
+            })?,
+            Self::Unverified => ServerTrust::Unverified,
         };
-        let provider = crypto::ring::default_provider();
-        let verifier = Verifier { roots, pinned, algorithms: provider.signature_verification_algorithms };
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| format!("cannot configure TLS: {error}"))?;
-        Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+        trust.into_client_config().map_err(|error| format!("cannot configure TLS: {error}"))
     }
 }
 
-fn system_roots() -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    // Some systems list certificates that cannot be parsed. If one of them is needed, the handshake reports it.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() {
-        return Err(
-            "this node has no CA certificates; install `ca-certificates`, or set `ca_file`".to_owned()
-        );
-    }
-    Ok(roots)
-}
-
-fn read_ca_file(path: &Path) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Box<dyn Error>> {
+fn read_ca_file(path: &Path) -> Result<ServerTrust, Box<dyn Error>> {
     // Any link may lead to the file, because its contents are public and are not shown.
     let pem = confined::read_file(&path.canonicalize()?, CA_FILE_MAX)?;
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>()?;
@@ -84,7 +63,7 @@ fn read_ca_file(path: &Path) -> Result<(RootCertStore, Vec<CertificateDer<'stati
     if roots.is_empty() {
         return Err("it contains no valid certificate".into());
     }
-    Ok((roots, certificates))
+    Ok(ServerTrust::Certificates { roots, pinned: certificates })
 }
 
 /// Whether a certificate can be issued for `host`.
@@ -115,63 +94,4 @@ pub(super) async fn handshake(
             error.to_string().replace("Other(OtherError(CaUsedAsEndEntity))", "it is self-signed or a CA");
         format!("{cause}{remedy}")
     })
-}
-
-/// Implements [`Trust`]. The handshake signature is always verified.
-#[derive(Debug)]
-struct Verifier {
-    /// The trusted CAs; `None` accepts any certificate.
-    roots: Option<RootCertStore>,
-    /// Certificates that are accepted regardless of their names and validity period. `openssl req -x509` marks a
-    /// self-signed certificate as a CA, which path validation rejects for a server.
-    pinned: Vec<CertificateDer<'static>>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        if let Some(roots) = &self.roots
-            && !self.pinned.iter().any(|pinned| pinned.as_ref() == end_entity.as_ref())
-        {
-            let certificate = ParsedCertificate::try_from(end_entity)?;
-            verify_server_cert_signed_by_trust_anchor(
-                &certificate,
-                roots,
-                intermediates,
-                now,
-                self.algorithms.all,
-            )?;
-            rustls::client::verify_server_name(&certificate, server_name)?;
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }
