@@ -52,7 +52,7 @@ fn build_package(format: &str, architecture: &str, binaries: &Path, into: &Path)
 /// Lints both packages, and tests them and the result of `cargo install` on a clean root file system.
 pub(crate) fn test(distribution: Option<&Distribution>) -> Result<(), Failure> {
     ensure_packages(&TEST_PACKAGES)?;
-    let [_, third, second, _] = &RELEASES;
+    let [_, third, second] = &RELEASES;
     let dirs = [build_binaries(ARCH)?, third.find_or_build()?, second.find_or_build()?, install_from_git()?];
     let suite = distribution.map(|distribution| ("PACKAGE_TEST_SUITE", distribution.suite));
     cargo::pass_through(script("test").args(dirs).envs(suite))

@@ -13,12 +13,11 @@ pub(crate) struct Release {
     commit: &'static str,
 }
 
-/// Releases 0.4.0 to 0.1.0. The known defects of 0.1.0 prove that some tests can fail.
-pub(crate) const RELEASES: [Release; 4] = [
+/// Releases 0.4.0 to 0.2.0.
+pub(crate) const RELEASES: [Release; 3] = [
     Release { variable: "STEADFAST_RELEASED", commit: "6efc6950f0d2" },
     Release { variable: "STEADFAST_THIRD_RELEASE", commit: "77c55b50b92b" },
     Release { variable: "STEADFAST_SECOND_RELEASE", commit: "00fff8506c49" },
-    Release { variable: "STEADFAST_FIRST_RELEASE", commit: "8ddd5df4a6c5" },
 ];
 
 impl Release {

@@ -40,11 +40,6 @@ impl Released {
         Self::from_variable(test, "STEADFAST_SECOND_RELEASE")
     }
 
-    /// Version 0.1.0. Skips the test if `STEADFAST_FIRST_RELEASE` is not set.
-    pub(crate) fn find_first(test: &str) -> Option<Self> {
-        Self::from_variable(test, "STEADFAST_FIRST_RELEASE")
-    }
-
     fn from_variable(test: &str, variable: &str) -> Option<Self> {
         let Some(dir) = std::env::var_os(variable).map(PathBuf::from) else {
             lab::machine_lacks(test, &format!("released program ({variable})"));

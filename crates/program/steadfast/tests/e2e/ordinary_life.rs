@@ -4,14 +4,12 @@
 //! One invariant is checked. Soon after the last fault is removed, everything in the cluster configuration runs without
 //! manual intervention, and no unaffected group was interrupted. Each program logs its starts for that purpose.
 
-use crate::e2e::cluster::{Cluster, NAME, Node};
+use crate::e2e::cluster::{Cluster, NAME, Node, eventually};
 use crate::e2e::failover::ADDRESS;
-use crate::e2e::mixed_versions::Released;
 use api::Status;
 use lab::Network;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
 use std::time::{Duration, Instant};
 use test_support::Rng;
 
@@ -135,19 +133,20 @@ impl<'c> Scenario<'c> {
         starts.into_values().map(str::to_owned).collect()
     }
 
-    /// Performs `operation` and checks the invariant.
-    fn perform_and_check(&mut self, operation: Operation, timeout: Duration) -> Result<(), String> {
+    /// Calls `perform`, which returns the groups that it is allowed to interrupt, and checks the invariant.
+    fn check_invariant(
+        &mut self,
+        timeout: Duration,
+        perform: impl FnOnce(&mut Self) -> Groups,
+    ) -> Result<(), String> {
         let before = self.starts();
-        let owners = self.owners();
-        let touched = self.perform(operation, &owners);
-        self.wait_until_converged(timeout).map_err(|what| format!("after {operation:?}: {what}"))?;
+        let touched = perform(self);
+        self.wait_until_converged(timeout)?;
         let after = self.starts();
         for (group, members) in self.groups.iter().filter(|(group, _)| !touched.contains(*group)) {
             for member in members.iter().filter(|member| before.contains_key(*member)) {
                 if before[member] != after[member] {
-                    return Err(format!(
-                        "{operation:?} interrupted {group}/{member}, which it does not affect"
-                    ));
+                    return Err(format!("{group}/{member} was interrupted, although it is not affected"));
                 }
             }
         }
@@ -160,7 +159,8 @@ impl<'c> Scenario<'c> {
     }
 
     /// Performs `operation`. Returns the groups that it is allowed to interrupt.
-    fn perform(&mut self, operation: Operation, owners: &BTreeMap<String, String>) -> Groups {
+    fn perform(&mut self, operation: Operation) -> Groups {
+        let owners = self.owners();
         let group = self.rng.pick(&Vec::from_iter(self.groups.keys().cloned())).clone();
         let node = self.cluster.node(u8::try_from(self.rng.index(3) + 1).unwrap());
         let of_node =
@@ -311,8 +311,8 @@ fn run_scenario(cluster: &Cluster, seed: u64) -> Result<(), String> {
     while !left.is_empty() {
         let operation = left.swap_remove(scenario.rng.index(left.len()));
         scenario
-            .perform_and_check(operation, RECOVERY_TIMEOUT)
-            .map_err(|what| format!("seed {seed}: {what}"))?;
+            .check_invariant(RECOVERY_TIMEOUT, |scenario| scenario.perform(operation))
+            .map_err(|what| format!("seed {seed}, after {operation:?}: {what}"))?;
     }
     Ok(())
 }
@@ -326,43 +326,47 @@ fn routine_operations_converge_and_interrupt_no_unaffected_group() {
     assert_eq!(run_scenario(&cluster, seed), Ok(()));
 }
 
-/// Checks that the invariant detects the bug that `operation` triggers in version 0.1.0.
-fn released_program_fails_after(test: &str, cluster: &Cluster, operation: Operation) {
-    let Some(released) = Released::find_first(test) else { return };
-    let program: &Path = &released.program;
-    let [n1, n2, n3] = cluster.all();
-    for node in [n1, n2, n3] {
-        node.start_program(program);
-    }
-    n1.ok(&format!("init --name {NAME}"));
-    n2.join(n1);
-    n3.join(n1);
-    cluster.wait_until_settled(&[n1, n2, n3]);
+/// Injects a fault that is allowed to interrupt no group, and returns the violation that the invariant reports.
+fn violation_after(cluster: &Cluster, timeout: Duration, inject: impl FnOnce(&mut Scenario<'_>)) -> String {
     let mut scenario = Scenario::begin(cluster, 1);
     scenario.wait_until_converged(RECOVERY_TIMEOUT).unwrap();
-    // The group would stay down for hours. An outage triggers the bug in most runs, depending on which node detects it
-    // first.
-    let does_harm = (0..5).any(|_| scenario.perform_and_check(operation, RECOVERY_TIMEOUT / 3).is_err());
-    assert!(does_harm, "{operation:?} did not violate the invariant");
+    let result = scenario.check_invariant(timeout, |scenario| {
+        inject(scenario);
+        Groups::new()
+    });
+    result.expect_err("the fault violates the invariant")
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn invariant_detects_that_the_first_release_gives_up_after_an_outage() {
-    let cluster = hosts!(3);
-    released_program_fails_after(test_name!(), &cluster, Operation::Outage);
+fn invariant_detects_a_group_that_stays_down() {
+    let cluster = formed!(3);
+    let violation = violation_after(&cluster, FAULT_DURATION, |scenario| {
+        scenario.node().ok("group offline batch");
+        cluster.node(2).until("batch is offline", |status| {
+            status.groups.iter().any(|group| group.name == "batch" && group.state.as_str() == "offline")
+        });
+    });
+    assert!(violation.starts_with("batch is offline"), "{violation}");
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn invariant_detects_that_a_new_resource_stops_a_group_in_the_first_release() {
-    let cluster = hosts!(3);
-    released_program_fails_after(test_name!(), &cluster, Operation::WrongMember);
+fn invariant_detects_the_interruption_of_an_unaffected_group() {
+    let cluster = formed!(3);
+    let violation = violation_after(&cluster, RECOVERY_TIMEOUT, |scenario| {
+        scenario.node().ok("resource restart batch/batch-app");
+        eventually("the resource has started again", || scenario.processes("batch-app").len() > 1);
+    });
+    assert_eq!(violation, "batch/batch-app was interrupted, although it is not affected");
 }
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn invariant_detects_that_the_first_release_does_not_recover_from_a_typo() {
-    let cluster = hosts!(3);
-    released_program_fails_after(test_name!(), &cluster, Operation::Typo);
+fn invariant_detects_a_removed_group_that_keeps_running() {
+    let cluster = formed!(3);
+    // The cluster never receives this edit.
+    let violation =
+        violation_after(&cluster, FAULT_DURATION, |scenario| drop(scenario.groups.remove("batch")));
+    assert!(violation.starts_with(r#"the groups are {"batch", "web"}, not {"web"}"#), "{violation}");
 }
