@@ -28,10 +28,10 @@ name = "job"
 type = "dummy"
 "#;
 
-fn shell(node: Node<'_>, script: &str) -> CommandOutput {
-    let command = node.host().command("sh").env("STEADFAST_CONFIG", "/steadfast/steadfast.toml");
-    let command = command.env("STEADFAST", env!("CARGO_BIN_EXE_steadfast")).args(["-ec", script]);
-    CommandOutput::new(script.to_owned(), command.output().unwrap())
+/// Runs a script in which `$STEADFAST` is the command line.
+fn run_with_cli(node: Node<'_>, script: &str) -> CommandOutput {
+    let (config, program) = ("/steadfast/steadfast.toml", env!("CARGO_BIN_EXE_steadfast"));
+    node.try_sh(&format!("export STEADFAST_CONFIG={config}; STEADFAST='{program}'\n{script}"))
 }
 
 #[test]
@@ -40,12 +40,12 @@ fn command_typed_on_a_clustered_disk_is_refused_if_it_would_unmount_the_disk() {
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
     for node in [n1, n2] {
-        shell(node, "truncate --size=32M /srv/image; mkfs.ext4 -q -F /srv/image").ok();
+        node.sh("truncate --size=32M /srv/image; mkfs.ext4 -q -F /srv/image");
     }
     n1.apply(FILE).ok();
     wait_until_group_on(n1, "files", "n1");
     let on_disk =
-        |arguments: &str| shell(n1, &format!("cd '/srv/my files/lost+found'; $STEADFAST {arguments}"));
+        |arguments: &str| run_with_cli(n1, &format!("cd '/srv/my files/lost+found'; $STEADFAST {arguments}"));
     for arguments in [
         "node drain n1",
         "group move files",
@@ -66,7 +66,7 @@ fn command_typed_on_a_clustered_disk_is_refused_if_it_would_unmount_the_disk() {
     }
     wait_until_group_on(n1, "files", "n1");
 
-    let from_subshell = shell(n1, "cd '/srv/my files'; (cd /; $STEADFAST node drain n1); true");
+    let from_subshell = run_with_cli(n1, "cd '/srv/my files'; (cd /; $STEADFAST node drain n1); true");
     assert!(from_subshell.stderr.contains("warning: the parent process"), "{from_subshell:?}");
     wait_until_group_on(n1, "files", "n2");
 }

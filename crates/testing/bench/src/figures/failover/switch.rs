@@ -10,6 +10,7 @@ use crate::figures::pacemaker::{self, peer};
 use crate::hosts::{ADDRESS, GROUP, Hosts, MEMBERS, Tiebreaker};
 use crate::problem::BenchError;
 use crate::report::Figure;
+use cluster_driver::shell;
 use lab::{Host, Network};
 use std::path::Path;
 use std::time::Duration;
@@ -81,11 +82,9 @@ async fn outage_during(
 
 fn wait_for_page(hosts: &Hosts) -> Result<(), BenchError> {
     let ask = format!("curl -fsS --noproxy '*' -m 0.2 http://{ADDRESS}/");
-    peer::until("the page", || Ok(shell(hosts.host(MEMBERS), &ask).map_err(|problem| problem.to_string())))
-}
-
-pub(super) fn shell(host: &Host, script: &str) -> Result<(), BenchError> {
-    peer::run(host, "sh", &["-ec", script]).map(drop)
+    peer::until("the page", || {
+        Ok(shell(hosts.host(MEMBERS), &ask).map(drop).map_err(|problem| problem.to_string()))
+    })
 }
 
 /// Terminates a daemon on all these hosts concurrently, and waits for each to exit.
@@ -98,7 +97,7 @@ pub(super) fn stop_daemons(members: &[Host], name: &str) -> Result<(), BenchErro
 impl OldCluster {
     /// Configures the old cluster to serve the page, and saves its configuration in [`OLD_FILE`].
     fn form(self, members: &[Host]) -> Result<(), BenchError> {
-        members.iter().try_for_each(|host| shell(host, PREPARE))?;
+        members.iter().try_for_each(|host| shell(host, PREPARE).map(drop))?;
         match self {
             Self::Pacemaker => self.start(members).and_then(|()| configure_pacemaker(&members[0])),
             Self::Keepalived => {
@@ -112,7 +111,8 @@ impl OldCluster {
             Self::Pacemaker => {
                 members.iter().try_for_each(|host| peer::start_daemons(host, members))?;
                 peer::wait_until_online(members)?;
-                shell(&members[0], "crm_attribute -n stop-all-resources -v false")
+                shell(&members[0], "crm_attribute -n stop-all-resources -v false")?;
+                Ok(())
             }
             Self::Keepalived => members.iter().try_for_each(start_keepalived),
         }
@@ -149,7 +149,8 @@ fn configure_pacemaker(host: &Host) -> Result<(), BenchError> {
          cibadmin --create --scope resources --xml-text \"<group id='{GROUP}'>{resources}</group>\"
          crm_resource --wait; cibadmin -Q > {OLD_FILE}"
     );
-    shell(host, &script)
+    shell(host, &script)?;
+    Ok(())
 }
 
 /// nginx runs on every host, as is usual with keepalived.
@@ -177,5 +178,6 @@ pub(super) fn write_keepalived_conf(host: &Host, settings: &str) -> Result<(), B
              }}
          }}\nEND"
     );
-    shell(host, &script)
+    shell(host, &script)?;
+    Ok(())
 }

@@ -1,11 +1,12 @@
 //! The rows of keepalived and Pacemaker. Pacemaker has no fencing, which makes its takeover sooner, not later.
 
-use super::super::switch::{primitive, shell, start_keepalived, stop_daemons, write_keepalived_conf};
+use super::super::switch::{primitive, start_keepalived, stop_daemons, write_keepalived_conf};
 use super::super::{MARGIN, outage};
 use super::{Row, usage};
 use crate::figures::pacemaker::{self, peer};
 use crate::hosts::{ADDRESS, MEMBERS};
 use crate::problem::BenchError;
+use cluster_driver::shell;
 use lab::{Host, Lab, Network, Referee};
 use std::path::Path;
 use std::time::Duration;
@@ -121,8 +122,9 @@ impl Cluster {
             }
             OtherProduct::Pacemaker { .. } => {
                 let (owner, lasted) =
-                    self.outage_after(|owner| shell(owner, "crm_resource --move -r IPaddr2"))?;
-                shell(owner, "crm_resource --clear -r IPaddr2").map(|()| lasted)
+                    self.outage_after(|owner| Ok(shell(owner, "crm_resource --move -r IPaddr2").map(drop)?))?;
+                shell(owner, "crm_resource --clear -r IPaddr2")?;
+                Ok(lasted)
             }
         }
     }
