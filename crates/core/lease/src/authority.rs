@@ -105,12 +105,17 @@ fn clock_confirm_retry_delay(wait: Duration) -> Duration {
 pub struct Authority<K: Ord = GroupName> {
     me: NodeId,
     term: u64,
+    /// No previous leader granted a request that was sent after this time.
     elected_at: Moment,
     electorates: Vec<BTreeSet<NodeId>>,
+    /// The tightest report of each voter.
     evidence: BTreeMap<NodeId, VoterEvidence>,
+    /// The requests of each node in order of arrival, at most [`PENDING_REQUESTS_MAX`].
     pending: BTreeMap<NodeId, VecDeque<PendingRequest>>,
-    /// The arrival time of each node's most recent granted request.
+    /// The arrival time of each node's most recent granted request. It never decreases, and is recorded before the
+    /// grant is sent.
     last_renewals: BTreeMap<NodeId, Moment>,
+    /// `None` until an entry of this term is applied. Until then, `last_renewals` and `groups` are empty.
     grant_terms: Option<GrantTerms>,
     groups: BTreeMap<K, TrackedOwnership>,
 }
@@ -141,8 +146,26 @@ struct GrantTerms {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct TrackedOwnership {
     ownership: Ownership,
-    /// For a revoked ownership: the last renewal that covered it, if there was one in this term.
+    /// For a revoked ownership: the last renewal that covered it, if there was one in this term. It is no later than
+    /// the owner's entry in [`Authority::last_renewals`].
     last_renewal: Option<Moment>,
+}
+
+impl TrackedOwnership {
+    /// Also in a release: an early takeover is a split brain, and a panic only prevents the takeover.
+    fn assert_ended(&self, now: Moment, wait: Wait) {
+        assert!(self.ownership.stage != Stage::Held, "a held ownership is never taken over");
+        if self.ownership.stage == Stage::Released {
+            return;
+        }
+        let Wait::For(wait) = wait else {
+            panic!("an unprotected group is taken over only after its release")
+        };
+        assert!(
+            self.last_renewal.is_none_or(|renewed| now.since(renewed) >= wait),
+            "a takeover waits for the last renewal to expire"
+        );
+    }
 }
 
 /// The applied state of the cluster database that leases depend on.
@@ -217,6 +240,7 @@ impl<K: Ord + Clone> Authority<K> {
         if waiting.len() < PENDING_REQUESTS_MAX {
             waiting.push_back(PendingRequest { request, arrived: now, mark });
         }
+        self.assert_invariants(request.node);
     }
 
     /// Replaces all ownerships. Call this whenever the applied state changes. Ignored if the last applied entry is
@@ -245,8 +269,9 @@ impl<K: Ord + Clone> Authority<K> {
         let Some(known) = self.grant_terms else { return Vec::new() };
         let mut grants = Vec::new();
         for (node, waiting) in &mut self.pending {
-            let before_the_round = waiting.iter().filter(|pending| pending.mark < quorum).count();
+            let before_the_round = waiting.iter().take_while(|pending| pending.mark < quorum).count();
             let Some(latest) = waiting.drain(..before_the_round).next_back() else { continue };
+            debug_assert!(latest.mark < quorum, "a request is granted only by a round that started after it");
             let renewed = self.last_renewals.entry(*node).or_insert(latest.arrived);
             *renewed = latest.arrived.max(*renewed);
             grants.push(LeaseGrant {
@@ -261,6 +286,7 @@ impl<K: Ord + Clone> Authority<K> {
         if !grants.is_empty() && voter.record_leader_message(now, self.term).is_err() {
             grants.clear();
         }
+        grants.iter().for_each(|grant| self.assert_recorded(grant));
         grants
     }
 
@@ -287,6 +313,25 @@ impl<K: Ord + Clone> Authority<K> {
         }
         // A group that has never had an owner is free.
         let Some(group) = self.groups.get(group) else { return Takeover::Now };
+        let takeover = self.evaluate_takeover(now, group, wait, clocks, others);
+        if takeover == Takeover::Now {
+            group.assert_ended(now, wait);
+        }
+        debug_assert!(
+            group.last_renewal <= self.last_renewals.get(&group.ownership.owner).copied(),
+            "an ownership is renewed only with its owner"
+        );
+        takeover
+    }
+
+    fn evaluate_takeover(
+        &self,
+        now: Moment,
+        group: &TrackedOwnership,
+        wait: Wait,
+        clocks: &PeerClocks,
+        others: &[NodeId],
+    ) -> Takeover {
         match (group.ownership.stage, wait) {
             (Stage::Released, _) | (Stage::Revoked, Wait::For(Duration::ZERO)) => Takeover::Now,
             (Stage::Held, _) => Takeover::Never(TakeoverObstacle::StillHeld(group.ownership.owner)),
@@ -321,6 +366,26 @@ impl<K: Ord + Clone> Authority<K> {
         });
         let latest = evidence.collect::<Option<Vec<_>>>().and_then(|bounds| bounds.into_iter().max());
         latest.map_or(self.elected_at, |latest| latest.min(self.elected_at))
+    }
+
+    /// Checks the state of the term, and the requests of `node`.
+    fn assert_invariants(&self, node: NodeId) {
+        let is_current = self.knows_ownerships();
+        debug_assert!(is_current || self.last_renewals.is_empty(), "a grant requires an entry of this term");
+        debug_assert!(is_current || self.groups.is_empty(), "ownerships require an entry of this term");
+        debug_assert!(
+            self.pending.get(&node).is_none_or(|waiting| waiting.len() <= PENDING_REQUESTS_MAX),
+            "the queue of requests is bounded"
+        );
+    }
+
+    /// A takeover wait that started before a granted request arrived would end before the lease does.
+    fn assert_recorded(&self, grant: &LeaseGrant) {
+        let renewed = self.last_renewals.get(&grant.request.node);
+        debug_assert!(
+            renewed.is_some_and(|renewed| saturating_nanos(renewed.0) >= grant.clock_ns),
+            "every grant is recorded as a renewal"
+        );
     }
 }
 

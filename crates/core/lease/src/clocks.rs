@@ -53,9 +53,11 @@ pub struct PeerClocks {
 #[derive(Debug, Clone)]
 struct Peer {
     incarnation: Incarnation,
+    /// At most [`BUCKETS_MAX`], oldest first. They start at least [`BUCKET_DURATION`] apart.
     buckets: VecDeque<Bucket>,
+    /// The offset of the latest heartbeat, which the last bucket includes.
     latest: Offset,
-    /// Whether older buckets have been discarded.
+    /// Whether older buckets have been discarded. If so, `buckets` is full.
     is_truncated: bool,
 }
 
@@ -120,6 +122,7 @@ impl PeerClocks {
                 });
             }
         }
+        peer.assert_invariants();
     }
 
     /// Returns whether the clock of one of `others` confirms that `span` has elapsed since the local time `since`.
@@ -147,6 +150,26 @@ impl PeerClocks {
 impl Peer {
     fn new(incarnation: Incarnation, offset: Offset) -> Self {
         Self { incarnation, buckets: VecDeque::new(), latest: offset, is_truncated: false }
+    }
+
+    fn assert_invariants(&self) {
+        let mut newest_first = self.buckets.iter().rev();
+        let (last, previous) = (newest_first.next(), newest_first.next());
+        debug_assert!(self.buckets.len() <= BUCKETS_MAX, "the history is bounded");
+        debug_assert!(
+            !self.is_truncated || self.buckets.len() == BUCKETS_MAX,
+            "only a full history is truncated"
+        );
+        debug_assert!(
+            last.is_some_and(|last| last.min_offset_ns <= self.latest.ns),
+            "the last bucket includes the latest heartbeat"
+        );
+        debug_assert!(
+            last.zip(previous).is_none_or(|(last, previous)| {
+                last.first_arrival.since(previous.first_arrival) >= BUCKET_DURATION
+            }),
+            "buckets do not overlap"
+        );
     }
 
     /// Returns the offset at `moment`, or at the first later time for which there are enough samples.

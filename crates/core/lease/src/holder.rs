@@ -42,16 +42,19 @@ pub struct LeaseHolder {
     settings: Settings,
     node: NodeId,
     incarnation: Incarnation,
+    /// The number of the latest request. Numbers are never reused.
     last_number: u64,
-    /// The send time of each outstanding request, by request number.
+    /// The send time of each outstanding request, by request number. No number exceeds `last_number`.
     outstanding_requests: BTreeMap<u64, Moment>,
-    /// The revision and expiry time of each grant whose revision has not been applied locally yet.
+    /// The revision and expiry time of each grant whose revision has not been applied locally yet. Every revision
+    /// is later than that of `owned`.
     deferred_grants: Vec<(Revision, Moment)>,
-    /// The expiry time of this node's lease.
+    /// The expiry time of this node's lease. `None` while `owned` is. Only a clock pause moves it backward.
     lease_expiry: Option<Moment>,
-    /// The applied revision, and the groups that this node owns at that revision.
+    /// The applied revision, and the groups that this node owns at that revision. The revision never decreases.
     owned: Option<(Revision, BTreeMap<GroupName, Generation>)>,
-    /// The ownerships that may currently have effects on this node.
+    /// The ownerships that may currently have effects on this node. A group has several only after an adoption, and
+    /// none of them is then extended.
     gates: BTreeMap<GroupGeneration, OpenGate>,
     pauses: PauseDetector,
 }
@@ -59,10 +62,37 @@ pub struct LeaseHolder {
 /// The state of an ownership that has been opened or adopted, and not yet confirmed closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct OpenGate {
-    /// The deadline given to its gate and its resource monitor.
+    /// The deadline given to its gate and its resource monitor. It is extended only before it has passed, and only in
+    /// [`GateState::Open`].
     deadline: Moment,
-    /// Whether it must be closed. No later grant clears this flag.
-    closing: bool,
+    state: GateState,
+}
+
+/// The only transition is from `Open` to `Closing`. An adoption replaces the gate, in either state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum GateState {
+    Open,
+    /// The gate must be closed, regardless of later grants.
+    Closing,
+}
+
+impl OpenGate {
+    fn must_close(&self, now: Moment) -> bool {
+        self.state == GateState::Closing || self.deadline <= now
+    }
+
+    /// Returns the new deadline, which is never earlier than the previous one.
+    fn extend_to(&mut self, now: Moment, lease_expiry: Moment) -> Moment {
+        self.assert_extendable(now);
+        self.deadline = self.deadline.max(lease_expiry);
+        self.deadline
+    }
+
+    /// Also in a release: another node may already run the group, and a panic leaves the previous deadline in force.
+    fn assert_extendable(&self, now: Moment) {
+        assert!(self.state == GateState::Open, "a closing gate is never extended");
+        assert!(self.deadline > now, "an expired gate is never extended");
+    }
 }
 
 /// The result of processing a grant.
@@ -125,11 +155,20 @@ impl LeaseHolder {
         self.last_number += 1;
         self.outstanding_requests.retain(|_, sent| sent.plus(LEASE_MAX) > now);
         self.outstanding_requests.insert(self.last_number, now);
+        self.assert_invariants();
         LeaseRequest { node: self.node, incarnation: self.incarnation, number: self.last_number }
     }
 
     /// Processes a grant. `now` must be read after the grant arrived.
     pub fn handle_grant(&mut self, now: Moment, grant: &LeaseGrant) -> GrantOutcome {
+        let previous_expiry = self.lease_expiry;
+        let outcome = self.apply_grant(now, grant);
+        self.assert_lease_change(now, previous_expiry, outcome);
+        self.assert_invariants();
+        outcome
+    }
+
+    fn apply_grant(&mut self, now: Moment, grant: &LeaseGrant) -> GrantOutcome {
         let LeaseRequest { node, incarnation, number } = grant.request;
         if (node, incarnation) != (self.node, self.incarnation) {
             return GrantOutcome::Ignored;
@@ -171,33 +210,48 @@ impl LeaseHolder {
         for (_, until) in usable {
             self.extend_lease(until);
         }
+        self.assert_invariants();
     }
 
     /// Adopts a gate left by a previous incarnation. The group may keep running until `deadline`, which the kernel
     /// enforces. If the deadline has passed or is implausible, the gate is marked for closing.
     pub fn adopt_gate(&mut self, now: Moment, ownership: GroupGeneration, deadline: Moment) {
         // No grant can produce a deadline more than the maximum lease duration from now.
-        let credible = deadline > now && deadline <= now.plus(LEASE_MAX);
-        let until = if credible { deadline } else { now };
-        self.gates.insert(ownership, OpenGate { deadline: until, closing: !credible });
+        let is_plausible = deadline <= now.plus(LEASE_MAX);
+        let gate = if is_plausible && deadline > now {
+            OpenGate { deadline, state: GateState::Open }
+        } else {
+            OpenGate { deadline: now, state: GateState::Closing }
+        };
+        self.gates.insert(ownership, gate);
     }
 
     /// Authorizes the start of a group, and returns the initial deadline for its gate and its resource monitor.
     ///
     /// Fails if the group must not start: it is not owned, the lease is not valid, or an earlier opening is not closed.
     pub fn open(&mut self, now: Moment, ownership: &GroupGeneration) -> Result<Moment, GateOpenError> {
+        let until = self.check_may_run(now, ownership)?;
+        if let Some(gate) = self.gates.get(ownership) {
+            gate.assert_extendable(now);
+        }
+        self.gates.insert(ownership.clone(), OpenGate { deadline: until, state: GateState::Open });
+        Ok(until)
+    }
+
+    /// Returns the expiry time of the lease under which the ownership may run.
+    fn check_may_run(&self, now: Moment, ownership: &GroupGeneration) -> Result<Moment, GateOpenError> {
         if !self.owns(ownership) {
             return Err(GateOpenError::NotOwned(ownership.clone()));
         }
         let until = self.lease_expiry.filter(|until| *until > now);
         let until = until.ok_or_else(|| GateOpenError::NoLease(ownership.clone()))?;
         let is_conflicting = |(other, gate): &(&GroupGeneration, &OpenGate)| {
-            *other != ownership || gate.closing || gate.deadline <= now
+            let is_other_generation = *other != ownership;
+            is_other_generation || gate.must_close(now)
         };
         if let Some((first, _)) = self.gates_of(&ownership.group).find(is_conflicting) {
             return Err(GateOpenError::NotClosed { requested: ownership.clone(), first: first.clone() });
         }
-        self.gates.insert(ownership.clone(), OpenGate { deadline: until, closing: false });
         Ok(until)
     }
 
@@ -207,27 +261,19 @@ impl LeaseHolder {
         let Some(until) = self.lease_expiry.filter(|until| *until > now) else { return Vec::new() };
         let Some((_, owned)) = &self.owned else { return Vec::new() };
         let mut is_owned = ascending_lookup(owned);
-        let must_close = |(ownership, gate): &(&GroupGeneration, &OpenGate)| {
-            gate.closing || gate.deadline <= now || !is_owned(ownership)
-        };
+        let must_close =
+            |(ownership, gate): &(&GroupGeneration, &OpenGate)| gate.must_close(now) || !is_owned(ownership);
         // A restarted daemon may adopt two generations of a group, and the kernel has one gate for both.
         let closing: BTreeSet<GroupName> =
             self.gates.iter().filter(must_close).map(|(ownership, _)| ownership.group.clone()).collect();
         let extendable = self.gates.iter_mut().filter(|(ownership, _)| !closing.contains(&ownership.group));
-        extendable
-            .map(|(ownership, gate)| {
-                gate.deadline = gate.deadline.max(until);
-                (ownership.clone(), gate.deadline)
-            })
-            .collect()
+        extendable.map(|(ownership, gate)| (ownership.clone(), gate.extend_to(now, until))).collect()
     }
 
     /// As [`Self::extend_deadlines`], for one ownership.
     pub fn extend_deadline(&mut self, now: Moment, ownership: &GroupGeneration) -> Option<Moment> {
-        let previous = self.gates.get(ownership)?.deadline;
-        let deadline = self.open(now, ownership).ok()?.max(previous);
-        self.gates.get_mut(ownership)?.deadline = deadline;
-        Some(deadline)
+        let until = self.check_may_run(now, ownership).ok()?;
+        Some(self.gates.get_mut(ownership)?.extend_to(now, until))
     }
 
     /// Marks and returns the ownerships that must be closed because they have expired or were lost. Each is returned
@@ -239,8 +285,8 @@ impl LeaseHolder {
         let mut is_owned = known.map(|(_, owned)| ascending_lookup(owned));
         for (ownership, gate) in &mut self.gates {
             let lost = is_owned.as_mut().is_some_and(|is_owned| !is_owned(ownership));
-            gate.closing |= lost || gate.deadline <= now;
-            if gate.closing {
+            if lost || gate.must_close(now) {
+                gate.state = GateState::Closing;
                 close.push(ownership.clone());
             }
         }
@@ -249,7 +295,7 @@ impl LeaseHolder {
 
     /// Whether an ownership of the group is past its deadline or marked for closing.
     pub fn has_expired(&self, now: Moment, group: &GroupName) -> bool {
-        self.gates_of(group).any(|(_, gate)| gate.closing || gate.deadline <= now)
+        self.gates_of(group).any(|(_, gate)| gate.must_close(now))
     }
 
     /// Records that an ownership is closed: first its gate was closed, then its processes were terminated and their
@@ -306,7 +352,37 @@ impl LeaseHolder {
             *until = now.min(*until);
         }
         for gate in self.gates.values_mut() {
-            *gate = OpenGate { deadline: now.min(gate.deadline), closing: true };
+            *gate = OpenGate { deadline: now.min(gate.deadline), state: GateState::Closing };
+        }
+    }
+
+    fn assert_invariants(&self) {
+        let applied = self.owned.as_ref().map(|(revision, _)| *revision);
+        debug_assert!(
+            self.outstanding_requests.last_key_value().is_none_or(|(number, _)| *number <= self.last_number),
+            "a request number is never reused"
+        );
+        debug_assert!(
+            self.deferred_grants.iter().all(|(as_of, _)| Some(*as_of) > applied),
+            "a grant is deferred only until its revision is applied"
+        );
+        debug_assert!(
+            self.lease_expiry.is_none() || applied.is_some(),
+            "a lease requires applied ownerships"
+        );
+    }
+
+    fn assert_lease_change(&self, now: Moment, previous_expiry: Option<Moment>, outcome: GrantOutcome) {
+        match outcome {
+            GrantOutcome::ValidUntil(_) => {
+                debug_assert!(self.lease_expiry >= previous_expiry, "a grant never shortens the lease");
+            }
+            GrantOutcome::AwaitsRevision(_) | GrantOutcome::Ignored => {
+                debug_assert!(self.lease_expiry == previous_expiry, "only a valid grant extends the lease");
+            }
+            GrantOutcome::Paused(_) => {
+                debug_assert!(self.remaining(now).is_zero(), "a clock pause ends the lease");
+            }
         }
     }
 }

@@ -19,11 +19,12 @@ use std::time::Duration;
 /// they can be promoted to voters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Voter {
-    /// The highest term for which a message was recorded or a report was made.
+    /// The highest term for which a message was recorded or a report was made. It never decreases.
     term: u64,
-    /// The time of the last message from the leader of `term`.
+    /// The time of the last message from the leader of `term`. The next term moves it to `previous_leader_contact`.
     current_leader_contact: Option<Moment>,
-    /// The time of the last message from any earlier leader, or the start of this incarnation if that is later.
+    /// The time of the last message from any earlier leader, or the start of this incarnation if that is later. It
+    /// changes only with `term`, so that a report stays valid.
     previous_leader_contact: Moment,
 }
 
@@ -48,8 +49,10 @@ impl Voter {
     ///
     /// Fails if the leader has been replaced. The caller must drop the message without a response.
     pub fn record_leader_message(&mut self, now: Moment, term: u64) -> Result<(), StaleLeaderError> {
+        let before = self.clone();
         self.enter_term(term)?;
         self.current_leader_contact = self.current_leader_contact.max(Some(now));
+        self.assert_transition_from(&before);
         Ok(())
     }
 
@@ -57,7 +60,9 @@ impl Voter {
     /// `term` has itself been replaced. Send the result with each response to that leader, and only after the consensus
     /// engine has accepted its message, so that the term is persisted on this node.
     pub fn report_evidence(&mut self, now: Moment, term: u64) -> Option<Duration> {
+        let before = self.clone();
         self.enter_term(term).ok()?;
+        self.assert_transition_from(&before);
         Some(now.since(self.previous_leader_contact))
     }
 
@@ -74,12 +79,25 @@ impl Voter {
         }
         Ok(())
     }
+
+    fn assert_transition_from(&self, before: &Self) {
+        let (previous, current) = (self.previous_leader_contact, self.current_leader_contact);
+        debug_assert!(self.term >= before.term, "the term never decreases");
+        if self.term == before.term {
+            debug_assert!(previous == before.previous_leader_contact, "a report stays valid during its term");
+            debug_assert!(current >= before.current_leader_contact, "the latest contact is kept");
+        } else {
+            debug_assert!(previous >= before.previous_leader_contact, "a report covers all earlier leaders");
+            debug_assert!(Some(previous) >= before.current_leader_contact, "a report covers the last leader");
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{at, ms};
+    use test_support::assert_panics;
 
     #[test]
     fn reports_time_since_last_response_to_previous_leader() {
@@ -122,5 +140,23 @@ mod tests {
         voter.record_leader_message(at(200), 1).unwrap();
         voter.record_leader_message(at(100), 1).unwrap();
         assert_eq!(voter.report_evidence(at(300), 2), Some(ms(100)));
+    }
+
+    #[test]
+    fn transition_that_loses_a_contact_is_detected() {
+        let voter = |term, previous_ms, current_ms: Option<u64>| Voter {
+            term,
+            previous_leader_contact: at(previous_ms),
+            current_leader_contact: current_ms.map(at),
+        };
+        for (rule, after) in [
+            ("never decreases", voter(1, 200, None)),
+            ("stays valid", voter(2, 200, Some(200))),
+            ("latest contact", voter(2, 100, Some(150))),
+            ("all earlier leaders", voter(3, 50, None)),
+            ("the last leader", voter(3, 100, None)),
+        ] {
+            assert_panics(rule, || after.assert_transition_from(&voter(2, 100, Some(200))));
+        }
     }
 }

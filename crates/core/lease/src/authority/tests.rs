@@ -3,6 +3,7 @@
 use super::*;
 use crate::testing::{at, ms};
 use model::Incarnation;
+use test_support::assert_panics;
 
 const LEADER: NodeId = NodeId(1);
 const HOLDER: NodeId = NodeId(2);
@@ -333,4 +334,57 @@ fn evidence_is_ignored_if_voter_clock_jumped_ahead() {
     assert_eq!(takeover_at(&clocks), Takeover::Now, "no heartbeat has revealed the jump yet");
     clocks.record_heartbeat(at(10_250), voter, Incarnation([1; 8]), at(15_250));
     assert_eq!(takeover_at(&clocks), Takeover::At(at(10_000 + 1_453)));
+}
+
+#[test]
+fn request_with_earlier_mark_does_not_confirm_the_one_before_it() {
+    let mut leader = leader_at_stage(Stage::Held);
+    leader.authority.enqueue_request(at(11_000), RoundMark(600), request(1));
+    leader.authority.enqueue_request(at(11_001), RoundMark(400), request(2));
+    assert_eq!(leader.issue_grants(11_010, 500), [0; 0]);
+    assert_eq!(leader.issue_grants(11_020, 601), [2]);
+}
+
+#[test]
+fn takeover_of_ownership_that_has_not_ended_panics() {
+    let take_over = |stage, now_ms, wait| {
+        let ownership = Ownership { owner: HOLDER, generation: Generation(7), stage };
+        TrackedOwnership { ownership, last_renewal: Some(at(11_000)) }.assert_ended(at(now_ms), wait);
+    };
+    let unprotected = Wait::Never(MissingProtection::Enforcement);
+    take_over(Stage::Revoked, 12_453, WAIT);
+    take_over(Stage::Revoked, 10_000, Wait::For(Duration::ZERO));
+    take_over(Stage::Released, 11_000, unprotected);
+    assert_panics("the last renewal", || take_over(Stage::Revoked, 12_452, WAIT));
+    assert_panics("a held ownership", || take_over(Stage::Held, 20_000, WAIT));
+    assert_panics("an unprotected group", || take_over(Stage::Revoked, 20_000, unprotected));
+}
+
+#[test]
+fn corrupted_state_is_detected() {
+    let corrupted = |corrupt: fn(&mut Authority)| {
+        let mut leader = leader_at_stage(Stage::Held);
+        leader.renew(11_000, 1);
+        leader.apply_stage(TERM, 21, Stage::Revoked);
+        corrupt(&mut leader.authority);
+        leader
+    };
+    assert_panics("a grant requires", || {
+        corrupted(|authority| authority.grant_terms = None).renew(11_100, 2)
+    });
+    assert_panics("ownerships require", || {
+        corrupted(|authority| (authority.grant_terms, authority.last_renewals) = (None, BTreeMap::new()))
+            .renew(11_100, 2)
+    });
+    assert_panics("bounded", || {
+        let pending = PendingRequest { request: request(2), arrived: at(11_100), mark: RoundMark(0) };
+        let mut leader = Leader::new();
+        leader.authority.pending.insert(HOLDER, [pending; PENDING_REQUESTS_MAX + 1].into());
+        leader.renew(11_100, 3)
+    });
+    let forgetful = corrupted(|authority| authority.last_renewals.clear());
+    assert_panics("only with its owner", || forgetful.takeover(11_100));
+    let grant =
+        LeaseGrant { request: request(1), leader: LEADER, as_of: Revision(20), lease_ns: 1, clock_ns: 1 };
+    assert_panics("recorded as a renewal", || forgetful.authority.assert_recorded(&grant));
 }

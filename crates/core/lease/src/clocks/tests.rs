@@ -1,6 +1,7 @@
 //! Tests how clock jumps and delayed heartbeats affect the confirmation of a wait.
 
 use super::*;
+use test_support::assert_panics;
 
 const OTHER: NodeId = NodeId(2);
 const THIRD: NodeId = NodeId(3);
@@ -133,4 +134,19 @@ fn report_is_credible_after_delay_but_not_after_jump() {
     clocks.record_heartbeat(ms(11_101), OTHER, INCARNATION, ms(16_400));
     assert!(!clocks.is_report_credible(OTHER, since, ms(10_000)));
     assert!(clocks.is_report_credible(THIRD, since, ms(10_000)), "a peer without heartbeats is trusted");
+}
+
+#[test]
+fn corrupted_history_is_detected() {
+    let check = |corrupt: fn(&mut Peer)| {
+        let mut clocks = PeerClocks::default();
+        deliver_heartbeats(&mut clocks, OTHER, 0, 2_000);
+        let mut peer = clocks.peers[&OTHER].clone();
+        corrupt(&mut peer);
+        peer.assert_invariants();
+    };
+    assert_panics("bounded", || check(|peer| peer.buckets = [peer.buckets[0]; BUCKETS_MAX + 1].into()));
+    assert_panics("truncated", || check(|peer| peer.is_truncated = true));
+    assert_panics("latest heartbeat", || check(|peer| peer.latest.ns -= 1));
+    assert_panics("overlap", || check(|peer| peer.buckets.swap(0, 1)));
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::{DEFAULT_CONFIG, at, group_generation, ms};
+use test_support::assert_panics;
 
 const NODE: NodeId = NodeId(2);
 const INCARNATION: Incarnation = Incarnation([1; 8]);
@@ -304,4 +305,35 @@ fn grant_is_capped_at_maximum_lease() {
     let request = node.0.create_request(at(1_100));
     let endless = LeaseGrant { lease_ns: u64::MAX, ..grant(request, 20, 1_102) };
     assert_eq!(node.0.handle_grant(at(1_105), &endless), GrantOutcome::ValidUntil(at(61_100)));
+}
+
+#[test]
+fn extension_of_expired_or_closing_gate_panics() {
+    let extend = |state, now_ms| OpenGate { deadline: at(2_400), state }.extend_to(at(now_ms), at(3_000));
+    assert_eq!(extend(GateState::Open, 2_399), at(3_000));
+    assert_panics("an expired gate", || extend(GateState::Open, 2_400));
+    assert_panics("a closing gate", || extend(GateState::Closing, 2_000));
+}
+
+#[test]
+fn corrupted_state_is_detected_at_the_next_input() {
+    let request_after = |corrupt: fn(&mut LeaseHolder)| {
+        let mut holder = running_node().0;
+        corrupt(&mut holder);
+        holder.create_request(at(1_100))
+    };
+    assert_panics("never reused", || {
+        request_after(|holder| holder.outstanding_requests = [(9, at(0))].into())
+    });
+    assert_panics("deferred", || request_after(|holder| holder.deferred_grants.push((Revision(20), at(0)))));
+    assert_panics("applied ownerships", || request_after(|holder| holder.owned = None));
+}
+
+#[test]
+fn lease_change_that_contradicts_the_outcome_is_detected() {
+    let holder = running_node().0;
+    let check = |previous_ms, outcome| holder.assert_lease_change(at(1_100), Some(at(previous_ms)), outcome);
+    assert_panics("never shortens", || check(2_500, GrantOutcome::ValidUntil(at(2_400))));
+    assert_panics("only a valid grant", || check(2_300, GrantOutcome::AwaitsRevision(Revision(21))));
+    assert_panics("a clock pause", || check(2_400, GrantOutcome::Paused(ms(500))));
 }
