@@ -75,11 +75,12 @@ pub fn check_candidate(
         return Ok(());
     }
     let mut others = all.iter().filter(|other| other.node != node);
-    if record.identity.is_none() && report.is_verified && !is_stopped {
-        // DRBD has compared the replicas itself.
-        return Ok(());
-    }
     if record.identity.is_none() {
+        // DRBD compares the replicas itself.
+        let has_compared_replicas = report.is_verified && !is_stopped;
+        if has_compared_replicas {
+            return Ok(());
+        }
         return others.try_for_each(|other| check_first_primary(report.identity.as_ref(), other));
     }
     let identity = report.identity.as_ref().ok_or(Veto::NotReady(report.state))?;

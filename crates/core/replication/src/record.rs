@@ -1,5 +1,10 @@
 //! The changes of a [`ReplicaRecord`]. The cluster database applies them, so they must be deterministic.
+//!
+//! The assertions constrain changes, not states: a record may come from a backup or from an earlier release.
 
+mod invariants;
+
+use invariants::Transition;
 use model::NodeId;
 use model::stored::{DataIdentity, LogPosition, ReplicaChange, ReplicaRecord, ReplicaRequest};
 
@@ -69,6 +74,25 @@ pub fn check_current(
 /// # Errors
 /// The record is unchanged in that case.
 pub fn apply_request(
+    record: &mut ReplicaRecord,
+    node: NodeId,
+    request: &ReplicaRequest,
+    promotes_stale: bool,
+) -> Result<(), RecordError> {
+    let before = cfg!(debug_assertions).then(|| record.clone());
+    let result = apply_change(record, node, request, promotes_stale);
+    if let Some(before) = &before {
+        let transition = Transition { before, after: record, node, promotes_stale };
+        match (&result, &request.change) {
+            (Err(_), _) => transition.assert_rejection(),
+            (Ok(()), ReplicaChange::Promote { .. }) => transition.assert_promotion(),
+            (Ok(()), _) => transition.assert_update(),
+        }
+    }
+    result
+}
+
+fn apply_change(
     record: &mut ReplicaRecord,
     node: NodeId,
     request: &ReplicaRequest,

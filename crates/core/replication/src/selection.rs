@@ -67,13 +67,11 @@ impl Selector {
             (*offset, *since) = (replica.flushed, now);
         }
         let waited = now.since(*since);
-        replica.is_up
-            && match replica.flushed {
-                None => is_member && waited < RECONNECT_TIMEOUT,
-                Some(own) => {
-                    waited < STALL_TIMEOUT
-                        && (is_member || flushed.saturating_sub(own) <= ADDITION_LAG_MAX_BYTES)
-                }
-            }
+        match replica.flushed {
+            _ if !replica.is_up => false,
+            None => is_member && waited < RECONNECT_TIMEOUT,
+            Some(_) if waited >= STALL_TIMEOUT => false,
+            Some(own) => is_member || flushed.saturating_sub(own) <= ADDITION_LAG_MAX_BYTES,
+        }
     }
 }

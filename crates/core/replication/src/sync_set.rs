@@ -33,6 +33,13 @@ pub struct Observation<'a> {
     pub replicas: &'a BTreeMap<NodeId, u64>,
 }
 
+impl Observation<'_> {
+    /// The replicas in the in-sync set.
+    fn member_replicas(&self) -> BTreeSet<NodeId> {
+        self.record.in_sync.iter().copied().filter(|id| *id != self.me).collect()
+    }
+}
+
 /// The next action of a primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
@@ -48,11 +55,13 @@ pub enum Step {
     Confirm,
 }
 
-/// The progress of adding replicas.
+/// The progress of adding replicas. It advances in the order of the variants, and returns to `Unconfirmed` whenever the
+/// awaited replicas change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 enum Addition {
     #[default]
     Unconfirmed,
+    /// The primary acknowledges no further write without the new replicas.
     InEffect,
     /// Every write that was acknowledged without the new replicas precedes this offset.
     Barrier(u64),
@@ -61,8 +70,9 @@ enum Addition {
 /// The state machine of a primary. Losing its state is safe.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct SyncSet {
-    /// The token of the latest request.
+    /// The token of the latest request. Until the record has it, the primary stops waiting for no replica.
     token: Option<u64>,
+    /// A request adds a replica only in [`Addition::Barrier`], once the replica has flushed that far.
     addition: Addition,
 }
 
@@ -84,14 +94,23 @@ impl SyncSet {
 
     /// The next step towards a set that consists of the primary and `desired`.
     pub fn next_step(&mut self, seen: &Observation<'_>, desired: &BTreeSet<NodeId>) -> Step {
-        let members: BTreeSet<NodeId> =
-            seen.record.in_sync.iter().copied().filter(|id| *id != seen.me).collect();
+        let step = self.choose_step(seen, desired);
+        if cfg!(debug_assertions) {
+            self.assert_safe_step(seen, &step);
+        }
+        step
+    }
+
+    fn choose_step(&mut self, seen: &Observation<'_>, desired: &BTreeSet<NodeId>) -> Step {
+        let members = seen.member_replicas();
         let (kept, releases) = match seen.awaited {
             Awaited::Blocked => (&members & desired, true),
             Awaited::Replicas(awaited) => (&(&members & desired) & awaited, !awaited.is_subset(desired)),
         };
         let is_own_version = self.token == Some(seen.record.token) && seen.record.lineage.is_some();
-        if kept != members || (releases && !is_own_version) {
+        let must_remove_members = kept != members;
+        let must_invalidate_requests = releases && !is_own_version;
+        if must_remove_members || must_invalidate_requests {
             return Step::Commit(kept);
         }
         let awaited = match seen.awaited {
@@ -116,5 +135,73 @@ impl SyncSet {
             true => Step::Commit(awaited.clone()),
             false => Step::Pending,
         }
+    }
+
+    fn assert_safe_step(&self, seen: &Observation<'_>, step: &Step) {
+        let members = seen.member_replicas();
+        let awaited = match seen.awaited {
+            Awaited::Blocked => None,
+            Awaited::Replicas(awaited) => Some(awaited),
+        };
+        match step {
+            Step::Commit(replicas) => {
+                let are_awaited = awaited.is_none_or(|awaited| replicas.is_subset(awaited));
+                let has_reached_barrier = |id| match self.addition {
+                    Addition::Barrier(barrier) => {
+                        seen.replicas.get(id).is_some_and(|flushed| *flushed >= barrier)
+                    }
+                    Addition::Unconfirmed | Addition::InEffect => false,
+                };
+                let have_caught_up = replicas.difference(&members).all(has_reached_barrier);
+                debug_assert!(are_awaited, "rule 2: a request names only awaited replicas");
+                debug_assert!(have_caught_up, "rule 4: a new member has every acknowledged write");
+            }
+            Step::Await(replicas) => {
+                let releases = awaited.is_none_or(|awaited| !awaited.is_subset(replicas));
+                let is_committed = self.token == Some(seen.record.token);
+                debug_assert!(members.is_subset(replicas), "rule 2: the primary waits for every member");
+                debug_assert!(!releases || is_committed, "rule 3: no request is in flight at a release");
+                debug_assert!(self.addition == Addition::Unconfirmed, "rule 4: each change is confirmed");
+            }
+            Step::Settled => debug_assert!(awaited == Some(&members), "a settled primary awaits its members"),
+            Step::Pending | Step::Confirm => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use test_support::assert_panics;
+
+    fn node_ids(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    /// Checks a step of node 1. Node 2 is a member. Node 3 is awaited too, and has flushed up to offset 400.
+    fn check_step(token: u64, addition: Addition, step: &Step) {
+        let seen = Observation {
+            me: NodeId(1),
+            record: &ReplicaRecord { in_sync: node_ids(&[1, 2]), token: 7, ..ReplicaRecord::default() },
+            awaited: &Awaited::Replicas(node_ids(&[2, 3])),
+            flushed: 500,
+            replicas: &[(NodeId(3), 400)].into(),
+        };
+        SyncSet { token: Some(token), addition }.assert_safe_step(&seen, step);
+    }
+
+    #[test]
+    fn each_unsafe_step_is_detected() {
+        use Addition::{Barrier, InEffect, Unconfirmed};
+        let (add, release) = (Step::Commit(node_ids(&[2, 3])), Step::Await(node_ids(&[2])));
+        check_step(7, Barrier(400), &add);
+        check_step(7, Unconfirmed, &release);
+        assert_panics("only awaited", || check_step(7, Barrier(400), &Step::Commit(node_ids(&[2, 4]))));
+        assert_panics("a new member", || check_step(7, Barrier(401), &add));
+        assert_panics("a new member", || check_step(7, InEffect, &add));
+        assert_panics("every member", || check_step(7, Unconfirmed, &Step::Await(node_ids(&[3]))));
+        assert_panics("in flight", || check_step(8, Unconfirmed, &release));
+        assert_panics("is confirmed", || check_step(7, InEffect, &release));
+        assert_panics("settled", || check_step(7, Unconfirmed, &Step::Settled));
     }
 }
