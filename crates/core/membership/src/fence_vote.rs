@@ -97,9 +97,17 @@ pub struct FenceVoteView {
 }
 
 impl FenceVoteView {
+    /// Whether this node may have the vote once the peer is known to be off.
+    fn permits_vote(&self) -> bool {
+        let is_peer_lost = !self.peer_is_up;
+        let has_all_changes = self.is_incarnation_known;
+        self.is_voter && is_peer_lost && has_all_changes
+    }
+
     /// Whether this node needs the vote, and may obtain it.
     fn permits_fence(&self) -> bool {
-        !self.peer_is_up && !self.votes_alone && self.is_voter && self.is_incarnation_known
+        let needs_vote = !self.votes_alone;
+        needs_vote && self.permits_vote()
     }
 }
 
@@ -126,14 +134,18 @@ pub struct FenceVote {
     delays: FenceDelays,
     /// The voter's record. Present only while the peer is known to be off.
     record: Option<Vec<u8>>,
+    /// The number of times that the vote has ended. An [`Attempt`] with a lower number has no effect.
     contacts: u64,
+    /// The peer is powered off no earlier than this. `None` until the delay has started.
     due: Option<Moment>,
     /// This node's turn when it lost the peer. The roles may change later, and both nodes could then get the same turn.
     turn: Option<u32>,
     /// The time of the next status query. `None` means at once.
     probe_at: Option<Moment>,
+    /// The number of consecutive status queries without a response. The peer is powered off only while it is zero.
     failed_probes: u32,
     last_poll: Option<Moment>,
+    /// The vote is needed. Never set while `record` is present.
     is_missing: bool,
 }
 
@@ -151,13 +163,14 @@ impl FenceVote {
     /// Accepts an administrator's confirmation that the peer is off, in place of a fence device's. The other rules
     /// still apply. Returns whether this node now has the vote. The result of an attempt in progress is ignored.
     pub fn confirm_off(&mut self, view: &FenceVoteView, record: Vec<u8>) -> bool {
-        if view.peer_is_up || !view.is_voter || !view.is_incarnation_known {
+        if !view.permits_vote() {
             return false;
         }
         if self.record.is_none() {
             self.end();
             self.record = Some(record);
         }
+        self.assert_invariants();
         true
     }
 
@@ -189,6 +202,13 @@ impl FenceVote {
 
     /// Advances the state machine, and returns the next action.
     pub fn step(&mut self, view: &FenceVoteView) -> FenceVoteAction {
+        let action = self.choose_action(view);
+        self.assert_safe_action(view, action);
+        self.assert_invariants();
+        action
+    }
+
+    fn choose_action(&mut self, view: &FenceVoteView) -> FenceVoteAction {
         let last = self.last_poll.replace(view.now).unwrap_or(view.now);
         if view.peer_is_up {
             self.end();
@@ -212,10 +232,13 @@ impl FenceVote {
         if self.probe_at.is_none_or(|at| at <= view.now) {
             return FenceVoteAction::Probe(Attempt(self.contacts));
         }
-        if due > view.now || self.failed_probes > 0 {
-            return FenceVoteAction::Wait;
+        let has_waited = due <= view.now;
+        let device_responds = self.failed_probes == 0;
+        if has_waited && device_responds {
+            FenceVoteAction::PowerOff(Attempt(self.contacts))
+        } else {
+            FenceVoteAction::Wait
         }
-        FenceVoteAction::PowerOff(Attempt(self.contacts))
     }
 
     /// Returns whether the reason for a running probe or power-off still holds. If not, the caller must kill the agent,
@@ -256,12 +279,35 @@ impl FenceVote {
         self.is_missing = record.is_none();
         self.due = record.is_none().then(|| now.plus(self.delays.retry));
         self.record = record;
+        self.assert_invariants();
+    }
+
+    fn assert_invariants(&self) {
+        debug_assert!(self.record.is_none() || !self.is_missing, "a vote that is held is not missing");
+    }
+
+    fn assert_safe_action(&self, view: &FenceVoteView, action: FenceVoteAction) {
+        debug_assert!(!view.peer_is_up || self.record.is_none(), "contact with the peer ends the vote");
+        match action {
+            // Also in a release: a power-off cannot be undone, and a panic only prevents it.
+            FenceVoteAction::PowerOff(_) => {
+                assert!(!view.peer_is_up, "a reachable peer is never fenced");
+                assert!(view.is_incarnation_known, "a node that may lack changes never fences");
+                assert!(self.due.is_some_and(|due| due <= view.now), "a node fences only after its delay");
+                assert!(self.failed_probes == 0, "`off` is sent only to a device that responds");
+            }
+            FenceVoteAction::PowerOn => {
+                debug_assert!(view.votes_alone, "the peer stays off while it is a voter");
+            }
+            FenceVoteAction::Wait | FenceVoteAction::Probe(_) => {}
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::assert_panics;
 
     const LOST: FenceVoteView = FenceVoteView {
         now: Moment(Duration::ZERO),
@@ -402,5 +448,30 @@ mod tests {
         let mut vote = FenceVote::default();
         assert_eq!(first_attempt(&mut vote, LOST, 0, 900), None);
         assert_eq!(first_attempt(&mut vote, LOST, 50_000, 60_000).unwrap().0, 51_200);
+    }
+
+    #[test]
+    fn each_unsafe_power_off_panics() {
+        let ready = || FenceVote { due: Some(LOST.now), ..FenceVote::default() };
+        let power_off =
+            |vote: FenceVote, view| vote.assert_safe_action(&view, FenceVoteAction::PowerOff(Attempt(0)));
+        power_off(ready(), LOST);
+        assert_panics("reachable peer", || power_off(ready(), FenceVoteView { peer_is_up: true, ..LOST }));
+        assert_panics("lack changes", || {
+            power_off(ready(), FenceVoteView { is_incarnation_known: false, ..LOST });
+        });
+        assert_panics("its delay", || {
+            power_off(FenceVote { due: Some(Moment::from_ms(1)), ..ready() }, LOST);
+        });
+        assert_panics("that responds", || power_off(FenceVote { failed_probes: 1, ..ready() }, LOST));
+    }
+
+    #[test]
+    fn invalid_state_of_a_held_vote_is_detected() {
+        let held = || FenceVote { record: Some(vec![1]), ..FenceVote::default() };
+        let contact = FenceVoteView { peer_is_up: true, ..LOST };
+        assert_panics("ends the vote", || held().assert_safe_action(&contact, FenceVoteAction::Wait));
+        assert_panics("stays off", || held().assert_safe_action(&LOST, FenceVoteAction::PowerOn));
+        assert_panics("not missing", || FenceVote { is_missing: true, ..held() }.step(&LOST));
     }
 }

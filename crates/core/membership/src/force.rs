@@ -43,8 +43,9 @@ pub fn check(own: &Survivor, others: &[Survivor], witness: Option<NodeId>) -> Re
     let could_win = |candidate: NodeId, log: &Survivor| {
         let electors = others.iter().filter(|other| other.last_entry <= log.last_entry);
         let electors: BTreeSet<NodeId> = electors.map(|other| other.id).chain(witness).collect();
-        log.voters.iter().any(|set| set.contains(&candidate))
-            && log.voters.iter().all(|set| set.intersection(&electors).count() * 2 > set.len())
+        let is_voter = log.voters.iter().any(|set| set.contains(&candidate));
+        let has_majorities = log.voters.iter().all(|set| set.intersection(&electors).count() * 2 > set.len());
+        is_voter && has_majorities
     };
     // If `own` is the former leader, the others may still receive its log.
     match others.iter().find(|other| could_win(other.id, other) || could_win(other.id, own)) {

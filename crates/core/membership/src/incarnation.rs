@@ -35,9 +35,10 @@ pub enum Claim {
 
 #[derive(Debug, Clone, Copy)]
 struct IdentityHolder {
+    /// A claim replaces it only after it has been silent for the contest period.
     incarnation: Incarnation,
     last_seen: Moment,
-    /// A competing incarnation, and the time of its first claim.
+    /// A competing incarnation, never `incarnation` itself, and the time of its first claim.
     contest: Option<(Incarnation, Moment)>,
 }
 
@@ -85,6 +86,19 @@ impl Incarnations {
 
     /// Evaluates the claim of the incarnation `claimant` to be `node`.
     pub fn claim(&mut self, now: Moment, node: NodeId, claimant: Incarnation) -> Claim {
+        let before = self.holders.get(&node).copied();
+        let decision = self.decide_claim(now, node, claimant);
+        debug_assert!(
+            (decision == Claim::Accepted) == (self.current(node) == Some(claimant)),
+            "exactly the accepted claimant has the identity"
+        );
+        if let Some((before, after)) = before.zip(self.holders.get(&node)) {
+            self.assert_transition(now, &before, after);
+        }
+        decision
+    }
+
+    fn decide_claim(&mut self, now: Moment, node: NodeId, claimant: Incarnation) -> Claim {
         let fresh = IdentityHolder { incarnation: claimant, last_seen: now, contest: None };
         let Some(holder) = self.holders.get_mut(&node) else {
             self.holders.insert(node, fresh);
@@ -112,6 +126,14 @@ impl Incarnations {
         Claim::Contested { retry_after: self.heartbeat }
     }
 
+    fn assert_transition(&self, now: Moment, before: &IdentityHolder, after: &IdentityHolder) {
+        let is_replaced = after.incarnation != before.incarnation;
+        let was_silent = now.since(before.last_seen) >= self.contest;
+        let contender = after.contest.map(|(contender, _)| contender);
+        debug_assert!(!is_replaced || was_silent, "only a silent incarnation is replaced");
+        debug_assert!(contender != Some(after.incarnation), "an incarnation does not contest itself");
+    }
+
     /// Removes a node that is no longer a member.
     pub fn forget(&mut self, node: NodeId) {
         self.holders.remove(&node);
@@ -121,6 +143,7 @@ impl Incarnations {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::assert_panics;
 
     const NODE: NodeId = NodeId(2);
     const OLD: Incarnation = Incarnation([1; 8]);
@@ -165,5 +188,20 @@ mod tests {
         let mut table = table();
         assert_eq!(table.claim(at(0), NODE, NEW), Claim::Accepted);
         assert_eq!(table.claim(at(1), NODE, NEW), Claim::Accepted, "a repeated claim is not contested");
+    }
+
+    #[test]
+    fn invalid_change_of_incarnation_is_detected() {
+        let before = IdentityHolder { incarnation: OLD, last_seen: at(0), contest: None };
+        let check = |now_ms, contest| {
+            table().assert_transition(
+                at(now_ms),
+                &before,
+                &IdentityHolder { incarnation: NEW, contest, ..before },
+            );
+        };
+        check(500, None);
+        assert_panics("only a silent", || check(499, None));
+        assert_panics("contest itself", || check(500, Some((NEW, at(50)))));
     }
 }

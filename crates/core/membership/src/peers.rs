@@ -39,6 +39,7 @@ pub enum PeerChange {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Link {
+    /// Present while the link is up.
     last_seen: Option<Moment>,
     up: bool,
 }
@@ -46,7 +47,9 @@ struct Link {
 #[derive(Debug, Clone, Default)]
 struct Peer {
     links: Vec<Link>,
+    /// The highest sequence number of the latest incarnation. Present while the peer is up.
     sequence: Option<(model::Incarnation, u64)>,
+    /// Set while any link is up. If the last such link is removed, the next tick clears it.
     up: bool,
     /// See [`crate::topology`].
     is_distant: bool,
@@ -59,6 +62,39 @@ struct Peer {
     clock_offset_ms: i64,
     /// The time since which the observed clock has contradicted `clock_differs`.
     clock_change_since: Option<Moment>,
+}
+
+impl Peer {
+    /// Records the offset of the wall clock in a heartbeat of `node`, and returns the change to report.
+    fn record_clock_offset(&mut self, now: Moment, node: NodeId, offset_ms: i64) -> Option<PeerChange> {
+        let differs = exceeds_clock_tolerance(offset_ms);
+        let is_change = differs != self.clock_differs;
+        if is_change && now.since(*self.clock_change_since.get_or_insert(now)) < CLOCK_REPORT_DELAY {
+            return None;
+        }
+        self.clock_change_since = None;
+        self.clock_differs = differs;
+        self.clock_offset_ms = if differs { offset_ms } else { 0 };
+        let change =
+            if differs { PeerChange::ClockDiffers(node, offset_ms) } else { PeerChange::ClockAgrees(node) };
+        is_change.then_some(change)
+    }
+
+    fn assert_invariants(&self) {
+        let up_links = || self.links.iter().filter(|link| link.up);
+        debug_assert!(self.up || up_links().next().is_none(), "a peer is up while any of its links is");
+        debug_assert!(up_links().all(|link| link.last_seen.is_some()), "a link is up only after a heartbeat");
+        debug_assert!(!self.up || self.sequence.is_some(), "a peer is up only after a heartbeat");
+        debug_assert!(self.clock_differs || self.clock_offset_ms == 0, "only a confirmed offset is kept");
+        debug_assert!(
+            !self.clock_differs || exceeds_clock_tolerance(self.clock_offset_ms),
+            "a clock differs only beyond the tolerance"
+        );
+    }
+}
+
+fn exceeds_clock_tolerance(offset_ms: i64) -> bool {
+    Duration::from_millis(offset_ms.unsigned_abs()) > CLOCK_TOLERANCE
 }
 
 /// The reachability of the other nodes.
@@ -87,6 +123,7 @@ impl PeerTable {
         for (id, networks) in members {
             let peer = self.peers.entry(*id).or_default();
             peer.links.resize_with(*networks, Link::default);
+            peer.assert_invariants();
         }
     }
 
@@ -159,21 +196,8 @@ impl PeerTable {
         }
         let offset_ms = i64::try_from(beat.clock.unix_ms()).unwrap_or(i64::MAX)
             - i64::try_from(our_clock.unix_ms()).unwrap_or(i64::MAX);
-        let differs = offset_ms.unsigned_abs() > CLOCK_TOLERANCE.as_millis() as u64;
-        if differs == peer.clock_differs {
-            peer.clock_change_since = None;
-        } else if now.since(*peer.clock_change_since.get_or_insert(now)) >= CLOCK_REPORT_DELAY {
-            peer.clock_change_since = None;
-            peer.clock_differs = differs;
-            changes.push(if differs {
-                PeerChange::ClockDiffers(beat.node, offset_ms)
-            } else {
-                PeerChange::ClockAgrees(beat.node)
-            });
-        }
-        if differs == peer.clock_differs {
-            peer.clock_offset_ms = if differs { offset_ms } else { 0 };
-        }
+        changes.extend(peer.record_clock_offset(now, beat.node, offset_ms));
+        peer.assert_invariants();
         changes
     }
 
@@ -198,6 +222,7 @@ impl PeerTable {
             } else {
                 changes.append(&mut lost);
             }
+            peer.assert_invariants();
         }
         changes
     }
@@ -263,6 +288,7 @@ impl PeerTable {
 mod tests {
     use super::*;
     use model::Incarnation;
+    use test_support::assert_panics;
 
     const N2: NodeId = NodeId(2);
     const CLOCK: u64 = 1_000_000_000_000;
@@ -350,5 +376,28 @@ mod tests {
         table.restart_timeouts(Moment::from_ms(5000));
         assert_eq!(table.tick(Moment::from_ms(5000)), []);
         assert_eq!(table.tick(Moment::from_ms(6400)), [PeerChange::NodeDown(N2)]);
+    }
+
+    #[test]
+    fn corrupted_peer_is_detected() {
+        let check = |corrupt: fn(&mut Peer)| {
+            let mut table = table();
+            deliver(&mut table, 0, beat(0, 1));
+            corrupt(table.peers.get_mut(&N2).unwrap());
+            table.set_members(&BTreeMap::from([(N2, 2)]));
+        };
+        assert_panics("any of its links", || check(|peer| peer.up = false));
+        assert_panics("a link is up only", || check(|peer| peer.links[1].up = true));
+        assert_panics("a peer is up only", || check(|peer| peer.sequence = None));
+        assert_panics("confirmed offset", || check(|peer| peer.clock_offset_ms = 20_000));
+        assert_panics("beyond the tolerance", || check(|peer| peer.clock_differs = true));
+    }
+
+    #[test]
+    fn peer_whose_only_working_network_is_removed_is_down_at_the_next_tick() {
+        let mut table = table();
+        deliver(&mut table, 0, beat(1, 1));
+        table.set_members(&BTreeMap::from([(N2, 1)]));
+        assert_eq!(table.tick(Moment::from_ms(1)), [PeerChange::NodeDown(N2)]);
     }
 }

@@ -86,11 +86,12 @@ impl<'a> LeaderView<'a> {
 
     fn describe_candidate(&self, id: NodeId, record: &NodeRecord, status: MemberStatus) -> Option<Member> {
         let (votes, witness) = (self.voters.contains(&id), self.state.witnesses.contains_key(&id));
-        let is_available = status.is_up
-            && !status.is_unreachable
-            && (id == self.leader || is_responsive(self.state, &self.timers, id, status.response_age));
+        let is_reachable = status.is_up && !status.is_unreachable;
+        let responds = id == self.leader || is_responsive(self.state, &self.timers, id, status.response_age);
+        let is_available = is_reachable && responds;
         // An incomplete join must not turn a two-node cluster into a three-node cluster.
-        (record.confirmed || votes || witness || status.is_caught_up).then(|| Member {
+        let has_joined = record.confirmed || votes || status.is_caught_up;
+        (witness || has_joined).then(|| Member {
             id,
             domain: self.state.spec.failure_domain(&record.name).cloned(),
             votes,

@@ -35,6 +35,12 @@ pub struct Member {
     pub witness: bool,
 }
 
+impl Member {
+    fn may_vote(&self) -> bool {
+        self.votes || self.ready
+    }
+}
+
 /// The kind of tiebreaker that the member marked as [`Member::witness`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tiebreaker {
@@ -50,15 +56,31 @@ pub enum Tiebreaker {
 /// Returns the members that should vote, from the leader's point of view. `leader` must be a node that is up.
 pub fn choose(members: &[Member], leader: NodeId, tiebreaker: Tiebreaker) -> BTreeSet<NodeId> {
     let (witnesses, nodes): (Vec<&Member>, Vec<&Member>) = members.iter().partition(|member| member.witness);
-    match (witnesses.first(), nodes.len()) {
+    let chosen = match (witnesses.first(), nodes.len()) {
         (None, 2) => BTreeSet::from([leader]),
         (Some(witness), ..=2) => choose_with_witness(witness, &nodes, leader),
         (witness, _) => {
-            let may_vote = |witness: &&Member| witness.votes || witness.ready;
-            let witness = witness.copied().filter(may_vote).filter(|_| tiebreaker != Tiebreaker::PairOnly);
+            let votes_among_many = tiebreaker != Tiebreaker::PairOnly;
+            let witness = witness.copied().filter(|witness| votes_among_many && witness.may_vote());
             choose_among_many(&nodes, witness, leader, tiebreaker)
         }
-    }
+    };
+    assert_valid_choice(members, leader, &chosen);
+    chosen
+}
+
+fn assert_valid_choice(members: &[Member], leader: NodeId, chosen: &BTreeSet<NodeId>) {
+    let is_voting_leader = |member: &Member| member.id == leader && member.votes && !member.witness;
+    let is_eligible = |id: &NodeId| members.iter().any(|member| member.id == *id && member.may_vote());
+    debug_assert!(chosen.len() <= VOTERS_MAX, "the number of voters is limited");
+    debug_assert!(
+        chosen.contains(&leader) || !members.iter().any(is_voting_leader),
+        "the leader keeps its vote"
+    );
+    debug_assert!(
+        chosen.iter().filter(|id| **id != leader).all(is_eligible),
+        "only a member that is ready becomes a voter"
+    );
 }
 
 /// Returns the voters under protocol 1, which has no tiebreaker and no vote handover. In a two-node cluster both vote.
@@ -76,13 +98,15 @@ fn choose_with_witness(witness: &Member, nodes: &[&Member], leader: NodeId) -> B
     if !other.up {
         return alone;
     }
-    let may_vote = |member: &Member| member.votes || member.ready;
-    // Without the witness, two voters lose quorum if either fails, whereas a single voter depends only on itself.
-    let both = may_vote(other) && (may_vote(witness) || other.votes);
-    if !both {
+    if !other.may_vote() {
         return alone;
     }
-    let all = [leader, other.id].into_iter().chain(may_vote(witness).then_some(witness.id));
+    // Without the witness, two voters lose quorum if either fails, whereas a single voter depends only on itself.
+    let would_add_second_voter_alone = !other.votes && !witness.may_vote();
+    if would_add_second_voter_alone {
+        return alone;
+    }
+    let all = [leader, other.id].into_iter().chain(witness.may_vote().then_some(witness.id));
     all.collect()
 }
 
@@ -173,6 +197,7 @@ impl<'m> Seats<'m> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use test_support::assert_panics;
 
     fn member(id: u64, domain: &str, votes: bool, ready: bool) -> Member {
         let domain = (!domain.is_empty()).then(|| FailureDomain::new(domain).unwrap());
@@ -266,5 +291,17 @@ mod tests {
         members.push(member(7, "a", false, true));
         members.push(member(8, "b", false, true));
         assert_voters(&members, &[1, 2, 3, 4, 5, 6, 8]);
+    }
+
+    #[test]
+    fn each_invalid_choice_is_detected() {
+        let members: Vec<Member> = (1..=9).map(|id| member(id, "", id == 1, id != 9)).collect();
+        let check =
+            |chosen: &[u64]| assert_valid_choice(&members, NodeId(1), &crate::fixtures::node_ids(chosen));
+        check(&[1, 2, 3]);
+        assert_panics("limited", || check(&[1, 2, 3, 4, 5, 6, 7, 8]));
+        assert_panics("the leader", || check(&[2, 3, 4]));
+        assert_panics("ready", || check(&[1, 2, 9]));
+        assert_panics("ready", || check(&[1, 2, 10]));
     }
 }

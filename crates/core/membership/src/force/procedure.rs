@@ -104,7 +104,7 @@ pub enum ForceError<S> {
 }
 
 /// The last completed step.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Requested,
     EvidenceGathered,
@@ -115,6 +115,21 @@ enum Stage {
     Rewritten { deadline: Option<Moment> },
 }
 
+impl Stage {
+    /// Only the fence is optional.
+    fn allows_transition(self, next: Self) -> bool {
+        matches!(
+            (self, next),
+            (Self::Requested, Self::EvidenceGathered)
+                | (Self::EvidenceGathered, Self::LogsCompared)
+                | (Self::LogsCompared, Self::Fenced)
+                | (Self::LogsCompared | Self::Fenced, Self::RetirementAttempted)
+                | (Self::RetirementAttempted, Self::LogsComparedAgain)
+                | (Self::LogsComparedAgain | Self::Rewritten { .. }, Self::Rewritten { .. })
+        )
+    }
+}
+
 /// One execution of `quorum force`. `S` describes evidence that a lost node is alive.
 #[derive(Debug)]
 pub struct ForceProcedure<'a, S> {
@@ -122,8 +137,11 @@ pub struct ForceProcedure<'a, S> {
     others: &'a OtherNodes,
     options: ForceOptions<'a>,
     stage: Stage,
+    /// Recorded in [`Stage::EvidenceGathered`]. If it is present, the procedure ends in that stage.
     sighting: Option<S>,
+    /// Recorded with `sighting`.
     tiebreaker_shows_silence: bool,
+    /// Recorded in [`Stage::RetirementAttempted`].
     is_retired: bool,
 }
 
@@ -178,17 +196,33 @@ impl<'a, S: Copy> ForceProcedure<'a, S> {
                 (ForceStep::Sleep(LEADERSHIP_POLL_INTERVAL), Stage::Rewritten { deadline })
             }
         };
-        self.stage = stage;
+        self.begin_step(step, stage);
         Ok(step)
+    }
+
+    fn begin_step(&mut self, step: ForceStep, next: Stage) {
+        // Also in a release: these steps cannot be undone, and a panic only ends the command.
+        if matches!(step, ForceStep::Fence | ForceStep::RetireTiebreaker | ForceStep::RewriteDatabase) {
+            assert!(self.sighting.is_none(), "quorum is never forced while a lost node is alive");
+            assert!(step != ForceStep::Fence || self.options.fence, "nodes are fenced only on request");
+        }
+        debug_assert!(self.stage.allows_transition(next), "{:?} cannot become {next:?}", self.stage);
+        self.stage = next;
     }
 
     /// `silent_at` has the members and tiebreakers that show all lost nodes to be silent.
     pub fn record_evidence(&mut self, sighting: Option<S>, silent_at: &BTreeSet<NodeId>) {
+        debug_assert_eq!(self.stage, Stage::EvidenceGathered, "evidence is recorded before it is checked");
         self.sighting = sighting;
         self.tiebreaker_shows_silence = self.tiebreaker_id().is_some_and(|id| silent_at.contains(&id));
     }
 
     pub fn record_retirement(&mut self, is_retired: bool) {
+        debug_assert_eq!(
+            self.stage,
+            Stage::RetirementAttempted,
+            "a retirement is recorded after its attempt"
+        );
         self.is_retired = is_retired;
     }
 
@@ -218,10 +252,11 @@ impl<'a, S: Copy> ForceProcedure<'a, S> {
         let votes = lost.iter().filter(|(id, _)| voters.contains(id)).count();
         // A lost sole voter is no danger: it waits for a confirmation that no member will give.
         let are_majority = voters.len() > 1 && votes * 2 > voters.len();
+        let is_only_other_node = lost.len() == 1 && survivors.is_empty();
         let checked = check_lost(LostNodes {
             sighting: self.sighting,
             are_disabled: self.options.fence || self.others.are_all_lost_in(self.options.will_be_wiped),
-            depend_on_tiebreaker: lost.len() == 1 && survivors.is_empty() && !are_majority,
+            depend_on_tiebreaker: is_only_other_node && !are_majority,
             tiebreaker: match self.tiebreaker_id() {
                 None => TiebreakerEvidence::Absent,
                 Some(_) if !self.tiebreaker_shows_silence => TiebreakerEvidence::Unknown,

@@ -5,6 +5,7 @@ use super::ForceStep::{
 };
 use super::*;
 use crate::fixtures::{WITNESS, cluster_with_tiebreaker, node_ids};
+use test_support::assert_panics;
 
 const COMPARE: ForceStep = CompareLogs { witness: None };
 
@@ -93,4 +94,21 @@ fn confirmations_precede_the_evictions() {
     state.nodes.get_mut(&NodeId(1)).unwrap().confirmed = false;
     let down = Command::ConfirmDown { node: "n2".parse().unwrap(), incarnation: None };
     assert_eq!(commands(&state, true), [[Command::Confirm { node: NodeId(1) }, down], evictions].concat());
+}
+
+#[test]
+fn unsafe_or_misplaced_step_panics() {
+    let (state, others) = (cluster_with_tiebreaker(2, None), lost_partner());
+    let options = ForceOptions { lost: &[], will_be_wiped: &[], fence: false };
+    let compared = |sighting: Option<()>| ForceProcedure {
+        stage: Stage::LogsCompared,
+        sighting,
+        ..ForceProcedure::new(&state, &others, options)
+    };
+    let rewritten = Stage::Rewritten { deadline: None };
+    assert_panics("is alive", || compared(Some(())).next_step(Moment::default(), false, &node_ids(&[2])));
+    assert_panics("on request", || compared(None).begin_step(Fence, Stage::Fenced));
+    assert_panics("cannot become", || compared(None).begin_step(RewriteDatabase, rewritten));
+    assert_panics("evidence is recorded", || compared(None).record_evidence(None, &BTreeSet::new()));
+    assert_panics("retirement is recorded", || compared(None).record_retirement(true));
 }
