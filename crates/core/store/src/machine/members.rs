@@ -105,10 +105,8 @@ pub(super) fn evict(state: &mut ClusterState, ctx: &CommandContext, name: &NodeN
     let Some((id, member)) = state.member_named(name) else {
         return Err(Rejection::UnknownNode { name: name.to_string() });
     };
-    if member.confirmed
-        && state.nodes.contains_key(&id)
-        && state.nodes.values().filter(|member| member.confirmed).count() == 1
-    {
+    let full_members = state.nodes.values().filter(|member| member.confirmed).count();
+    if super::ownership::is_full_member(state, id) && full_members == 1 {
         return Err(Rejection::LastNode { name: name.clone() });
     }
     if let Some(place) = member.place.clone() {

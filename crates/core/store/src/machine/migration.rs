@@ -4,6 +4,7 @@
 //! depend on the leader that began it. Every change counts as a change of ownership: a lease is valid only on a node
 //! that has applied it.
 
+use super::ownership::is_full_member;
 use super::{Accepted, CommandContext, CommandResult, needs};
 use events::{Draft, MigrationAborted, MigrationCompleted, MigrationFailed, MigrationStarted};
 use model::stored::{
@@ -28,18 +29,12 @@ pub(super) fn begin(
     let resource = spec.migratable_resource().filter(|_| state.spec.permits_migration(spec));
     let resource = resource.ok_or_else(|| refused("its configuration does not permit live migration"))?;
     let (resource, needs) = (resource.name.clone(), needs::configured_needs(spec));
-    if source == target || state.nodes.get(&target).is_none_or(|member| !member.confirmed) {
+    if source == target || !is_full_member(state, target) {
         return Err(refused("the target of the migration is not another full member"));
     }
     let generation = state.last_generation.max(if_generation).next();
     let all_in_maintenance = state.maintenance || state.spec.maintenance;
-    let is_current = |record: &&mut GroupRecord| {
-        record.generation == if_generation
-            && record.migration.is_none()
-            && record.ownerships.len() == 1
-            && stage_of(record, source) == Some(OwnershipStage::Held)
-    };
-    let record = state.groups.get_mut(group).filter(is_current);
+    let record = state.groups.get_mut(group).filter(|record| is_as_planned(record, source, if_generation));
     let record =
         record.ok_or_else(|| refused("its ownership has changed since the migration was planned"))?;
     if all_in_maintenance || record.maintenance {
@@ -62,6 +57,15 @@ pub(super) fn begin(
     state.last_generation = generation;
     let notices = notice(state, group, (source, target), Milestone::Started).into_iter().collect();
     Ok(Accepted { notices, ..Accepted::without_event().affects_ownership() })
+}
+
+/// Whether the ownerships are still those for which the leader planned a migration from `source`.
+fn is_as_planned(record: &GroupRecord, source: NodeId, if_generation: Generation) -> bool {
+    let is_latest_generation = record.generation == if_generation;
+    let is_migrating = record.migration.is_some();
+    let is_held_by_source = stage_of(record, source) == Some(OwnershipStage::Held);
+    let has_one_owner = record.ownerships.len() == 1;
+    is_latest_generation && !is_migrating && is_held_by_source && has_one_owner
 }
 
 /// Applies the result that `node` reports. A result for another migration or stage is a late duplicate, and is ignored.
@@ -172,9 +176,24 @@ enum Milestone {
     Aborted(String),
 }
 
-fn set_stage(record: &mut GroupRecord, stage: MigrationStage) -> Option<Milestone> {
-    record.migration.as_mut()?.stage = stage;
+fn set_stage(record: &mut GroupRecord, next: MigrationStage) -> Option<Milestone> {
+    let stage = &mut record.migration.as_mut()?.stage;
+    debug_assert!(allows_transition(*stage, next), "{stage:?} cannot become {next:?}");
+    *stage = next;
     None
+}
+
+/// A migration is cancelled only while the resource is known to be on the source. `Cancelled` and `Aborted` are final.
+fn allows_transition(stage: MigrationStage, next: MigrationStage) -> bool {
+    use MigrationStage::{Aborted, Cancelled, Completing, Preparing, Receiving, Reverting, Sending};
+    match stage {
+        Preparing => matches!(next, Sending | Cancelled),
+        Sending => matches!(next, Receiving | Reverting | Aborted),
+        Receiving => matches!(next, Completing | Aborted),
+        Completing => next == Aborted,
+        Reverting => matches!(next, Cancelled | Aborted),
+        Cancelled | Aborted => false,
+    }
 }
 
 /// Ends a migration that cannot continue. The source sends nothing before the stage `Sending` is committed.
@@ -220,4 +239,23 @@ fn notice(
         Milestone::Failed(reason) => MigrationFailed { group, source, target, reason }.into(),
         Milestone::Aborted(reason) => MigrationAborted { group, source, target, reason }.into(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "Sending cannot become Cancelled")]
+    fn cancellation_during_the_transfer_is_detected() {
+        let migration = MigrationRecord {
+            resource: "guest".parse().unwrap(),
+            source: NodeId(1),
+            target: NodeId(2),
+            generation: Generation(2),
+            stage: MigrationStage::Sending,
+        };
+        let mut record = GroupRecord { migration: Some(migration), ..GroupRecord::default() };
+        cancel(&mut record, NodeId(2), String::new());
+    }
 }

@@ -3,9 +3,10 @@
 //! A configuration change can only widen the needs, because the owner may still run the previous configuration. They
 //! narrow when the owner confirms that it runs exactly the current one.
 
+use super::ownership::is_held_in;
 use super::{Accepted, CommandResult};
 use model::desired::{Exclusive, GroupSpec};
-use model::stored::{ClusterState, GroupRecord, NeedRecord, OwnershipRecord, OwnershipStage, Rejection};
+use model::stored::{ClusterState, GroupRecord, NeedRecord, OwnershipRecord, Rejection};
 use model::{Generation, GroupName, NodeId, Revision};
 
 /// Returns the needs of an instance that runs exactly this configuration.
@@ -69,9 +70,9 @@ pub(super) fn confirm(
 
 /// Narrows the needs of the instance on `node`, and returns whether the record changed.
 fn narrow(record: &mut GroupRecord, group: &GroupSpec, node: NodeId, generation: Generation) -> bool {
-    let is_confirmed =
-        |copy: &&mut OwnershipRecord| copy.generation == generation && copy.stage == OwnershipStage::Held;
-    let Some(copy) = record.ownerships.get_mut(&node).filter(is_confirmed) else { return false };
+    let Some(copy) = record.ownerships.get_mut(&node).filter(|copy| is_held_in(copy, generation)) else {
+        return false;
+    };
     let needs = configured_needs(group);
     let mut changed = copy.needs != needs;
     copy.needs = needs;

@@ -6,6 +6,7 @@
 
 use super::{Accepted, CommandContext, CommandResult, needs, reservation_rules, reservations, restart_grace};
 use events::{GroupOwned, NodeConfirmedDown, OwnershipRevoked};
+use model::desired::GroupSpec;
 use model::stored::{ClusterState, GroupRecord, NewOwner, OwnershipRecord, OwnershipStage, Rejection};
 use model::{Generation, GroupName, Incarnation, NodeId, NodeName, Timestamp};
 use std::collections::BTreeSet;
@@ -38,40 +39,78 @@ pub(super) fn assign_all(
     Ok(Accepted { notices, ..Accepted::without_event().affects_ownership() })
 }
 
-/// Verifies that the new owner is a confirmed node, the generation is current, and no held ownership conflicts.
+/// Checks the rules of an assignment. The first one that fails is the reason of the rejection, which is stored.
 fn check_owner(state: &ClusterState, new: &NewOwner) -> Result<(), Rejection> {
     let NewOwner { group, node, if_generation, .. } = new;
     let spec = state.spec.group(group).ok_or_else(|| Rejection::UnknownGroup { name: group.clone() })?;
-    super::restore::check_old_nodes_down(state, group)?;
+    let never_owned = GroupRecord::default();
+    let record = state.groups.get(group).unwrap_or(&never_owned);
     let refused = |why: String| Rejection::NotOwnable { group: group.clone(), why };
-    if state.nodes.get(node).is_none_or(|member| !member.confirmed) {
-        return Err(refused(format!("node number {node} is not a full member")));
+    super::restore::check_old_nodes_down(state, group)?;
+    check_full_member(state, *node).map_err(refused)?;
+    check_latest_generation(record, *if_generation).map_err(refused)?;
+    check_no_migration(record).map_err(refused)?;
+    check_data_location(state, spec, record, *node).map_err(refused)?;
+    check_no_conflicting_owner(spec, record, *node).map_err(refused)
+}
+
+fn check_full_member(state: &ClusterState, node: NodeId) -> Result<(), String> {
+    if is_full_member(state, node) { Ok(()) } else { Err(format!("node number {node} is not a full member")) }
+}
+
+fn check_latest_generation(record: &GroupRecord, expected: Generation) -> Result<(), String> {
+    let latest = record.generation;
+    if latest == expected {
+        Ok(())
+    } else {
+        Err(format!("its latest generation is {latest}, not {expected}"))
     }
-    let record = state.groups.get(group);
-    let latest = record.map_or(Generation(0), |record| record.generation);
-    if latest != *if_generation {
-        return Err(refused(format!("its latest generation is {latest}, not {if_generation}")));
-    }
-    if record.is_some_and(|record| record.migration.is_some()) {
-        return Err(refused("its live migration has not ended on both nodes".to_owned()));
-    }
-    // The assignment may have been planned before an edit gave the group its data.
-    if let Some(home) =
-        record.filter(|record| record.move_target != Some(*node)).and_then(|record| record.home)
-        && state.supports_protocol(4)
-        && spec.local_database().is_some()
-        && !continuity::is_same_machine(state, home, *node)
-    {
-        return Err(refused(format!("its data is on node number {home}")));
-    }
-    let is_clone = spec.policy.clones.is_some();
-    let conflicts = |(owner, copy): &(&NodeId, &OwnershipRecord)| {
-        copy.stage == OwnershipStage::Held && (!is_clone || *owner == node)
-    };
-    match record.and_then(|record| record.ownerships.iter().find(conflicts)) {
-        Some((owner, _)) => Err(refused(format!("node number {owner} owns it"))),
+}
+
+fn check_no_migration(record: &GroupRecord) -> Result<(), String> {
+    match record.migration {
+        Some(_) => Err("its live migration has not ended on both nodes".to_owned()),
         None => Ok(()),
     }
+}
+
+/// A database on a local disk stays with its data, unless an administrator moves it. The assignment may have been
+/// planned before an edit gave the group its data.
+fn check_data_location(
+    state: &ClusterState,
+    spec: &GroupSpec,
+    record: &GroupRecord,
+    node: NodeId,
+) -> Result<(), String> {
+    let Some(data_node) = record.home else { return Ok(()) };
+    let is_bound_to_data = state.supports_protocol(4) && spec.local_database().is_some();
+    let is_move_target = record.move_target == Some(node);
+    let has_data = continuity::is_same_machine(state, data_node, node);
+    let may_run_here = is_move_target || has_data;
+    if is_bound_to_data && !may_run_here {
+        return Err(format!("its data is on node number {data_node}"));
+    }
+    Ok(())
+}
+
+/// A clone has at most one held ownership on each node, and any other group at most one in the cluster.
+fn check_no_conflicting_owner(spec: &GroupSpec, record: &GroupRecord, node: NodeId) -> Result<(), String> {
+    let is_clone = spec.policy.clones.is_some();
+    let held = record.ownerships.iter().filter(|(_, copy)| copy.stage == OwnershipStage::Held);
+    match held.map(|(owner, _)| *owner).find(|owner| !is_clone || *owner == node) {
+        Some(owner) => Err(format!("node number {owner} owns it")),
+        None => Ok(()),
+    }
+}
+
+/// Whether `node` is a node whose join is complete.
+pub(super) fn is_full_member(state: &ClusterState, node: NodeId) -> bool {
+    state.nodes.get(&node).is_some_and(|member| member.confirmed)
+}
+
+/// Whether the ownership is that of `generation`, and has not been revoked.
+pub(super) fn is_held_in(ownership: &OwnershipRecord, generation: Generation) -> bool {
+    ownership.generation == generation && ownership.stage == OwnershipStage::Held
 }
 
 /// Assigns a group to its new owner under a new generation. `check_owner` must have accepted the assignment.
@@ -181,10 +220,7 @@ pub(super) fn revoke(
             continue;
         }
         let copy = state.groups.get_mut(group).and_then(|record| record.ownerships.get_mut(&node));
-        let held = |copy: &&mut OwnershipRecord| {
-            copy.generation == *generation && copy.stage == OwnershipStage::Held
-        };
-        if let Some(copy) = copy.filter(held) {
+        if let Some(copy) = copy.filter(|copy| is_held_in(copy, *generation)) {
             copy.stage = OwnershipStage::Revoked;
             revoked.push(group);
             let revision = state.revision.next();
@@ -277,7 +313,8 @@ pub(super) fn confirm_down(
     let former = state.evicted.iter().find(|(_, evicted)| evicted.name == *name).map(|(id, _)| *id);
     let id = state.node_named(name).map(|(id, _)| id).or(former).ok_or_else(unknown)?;
     let current = state.nodes.get(&id).and_then(|member| member.incarnation);
-    if ended.is_some() && current.is_some() && ended != current {
+    let has_restarted = ended.zip(current).is_some_and(|(ended, current)| ended != current);
+    if has_restarted {
         return Ok(Accepted::unchanged());
     }
     let revision = state.revision.next();

@@ -1,5 +1,6 @@
 //! The records of which replicas are current. Crate `replication` has the rules; this module ties them to ownerships.
 
+use super::ownership::is_held_in;
 use super::{Accepted, CommandContext, CommandResult};
 use events::{
     Draft, PromotedWithLoss, PromotionAllowed, ReplicaInSync, ReplicaOutOfSync, ReplicaRecordDistrusted,
@@ -37,9 +38,9 @@ pub(super) fn apply_request(
     let spec =
         replicated_group(state, group).ok_or_else(|| Rejection::UnknownGroup { name: group.clone() })?;
     let instance = state.groups.get(group).and_then(|known| known.ownerships.get(&node));
-    if !instance
-        .is_some_and(|own| own.primary && own.generation == generation && own.stage == OwnershipStage::Held)
-    {
+    let is_owner = instance.is_some_and(|own| is_held_in(own, generation));
+    let is_designated = instance.is_some_and(|own| own.primary);
+    if !(is_owner && is_designated) {
         return Err(refused(format!("node number {node} is not its primary in generation {generation}")));
     }
     let before = state.replicas.get(group).cloned().unwrap_or_default();

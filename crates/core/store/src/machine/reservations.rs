@@ -1,9 +1,10 @@
 //! Ties the reservation records to ownerships and to the cluster configuration.
 
+use super::ownership::{is_held_in, select_ownerships};
 use super::{Accepted, CommandResult, reservation_rules as rules};
 use events::{Draft, FormerDiskOwnerStopped, TakeoverByPreemption};
 use model::desired::{ClusterSpec, ResourceSpec};
-use model::stored::{ClusterState, FormerDiskOwner, OwnershipStage, Rejection, ReservationChange};
+use model::stored::{ClusterState, FormerDiskOwner, Rejection, ReservationChange};
 use model::{Generation, GroupName, NodeId, NodeName, ResourceName};
 use std::collections::BTreeSet;
 
@@ -34,7 +35,7 @@ pub(super) fn apply_change(
         return Err(refused(format!("it is a clone, or has no resource {resource}")));
     }
     let instance = state.groups.get(group).and_then(|record| record.ownerships.get(&node));
-    if !instance.is_some_and(|own| own.generation == generation && own.stage == OwnershipStage::Held) {
+    if !instance.is_some_and(|own| is_held_in(own, generation)) {
         return Err(refused(format!("node number {node} does not own it in generation {generation}")));
     }
     let revision = state.revision.next();
@@ -75,7 +76,7 @@ pub(super) fn confirm_stopped(
     node: NodeId,
     ownerships: &[(GroupName, Generation)],
 ) -> Accepted {
-    let is_selected = super::ownership::select_ownerships(state, ownerships);
+    let is_selected = select_ownerships(state, ownerships);
     let has_stopped =
         |former: &FormerDiskOwner| former.node == node && is_selected(&former.group, former.generation);
     let stopped = state.reservations.former_owners.iter().filter(|former| has_stopped(former));

@@ -4,7 +4,8 @@
 //! that decides on a takeover has therefore applied every grace period on which the owner relies.
 
 use super::Accepted;
-use model::stored::{ClusterState, GroupRecord, OwnershipStage, RestartGrace};
+use super::ownership::is_held_in;
+use model::stored::{ClusterState, GroupRecord, RestartGrace};
 use model::{Generation, GroupName, Incarnation, NodeId, Timestamp};
 
 pub(super) fn begin(
@@ -22,7 +23,7 @@ pub(super) fn begin(
     for (group, generation) in ownerships {
         let Some(record) = state.groups.get_mut(group) else { continue };
         let copy = record.ownerships.get(&node);
-        if copy.is_some_and(|copy| copy.generation == *generation && copy.stage == OwnershipStage::Held) {
+        if copy.is_some_and(|copy| is_held_in(copy, *generation)) {
             record.restart_grace.insert(node, RestartGrace { generation: *generation, incarnation, since });
             accepted = Accepted::without_event();
         }

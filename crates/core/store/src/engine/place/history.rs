@@ -65,10 +65,11 @@ impl RecordHistory {
 /// Whether the voter's rules can lead from `seen` to `found`.
 fn is_successor(found: &VoteRecord, seen: &VoteRecord, place: &VotePlace) -> bool {
     let stage = |vote: &Vote| (vote.leader_id.term, vote.committed);
-    seen.name == place.record
-        && found.number >= seen.number
-        && found.last >= seen.last
-        && (found.vote == seen.vote || stage(&found.vote) > stage(&seen.vote))
+    let is_same_record = seen.name == place.record;
+    let keeps_number = found.number >= seen.number;
+    let keeps_last_entry = found.last >= seen.last;
+    let keeps_vote = found.vote == seen.vote || stage(&found.vote) > stage(&seen.vote);
+    is_same_record && keeps_number && keeps_last_entry && keeps_vote
 }
 
 #[cfg(test)]
