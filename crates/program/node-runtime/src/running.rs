@@ -159,6 +159,8 @@ struct Inner {
     attributes: notes::StoredAttributes,
     /// The nodes whose agent notes have been received since they came up.
     notes_received: BTreeSet<NodeId>,
+    /// The nodes with which agent notes must be exchanged again, because a request has failed.
+    note_exchanges_due: BTreeSet<NodeId>,
 }
 
 impl Inner {
@@ -171,6 +173,7 @@ impl Inner {
             calls: BTreeMap::new(),
             attributes: BTreeMap::new(),
             notes_received: BTreeSet::new(),
+            note_exchanges_due: BTreeSet::new(),
         }
     }
 }

@@ -6,7 +6,8 @@
 //! | permanent node attributes (`-l forever`) | memory of all nodes, and the database |
 //! | cluster attributes (`--type crm_config`) | the database |
 //!
-//! A note is sent to all other nodes immediately. Two nodes that regain contact exchange the notes about themselves.
+//! A note is sent to all other nodes immediately. Two nodes that regain contact exchange the notes about themselves,
+//! and so do two nodes between which a note or an exchange was lost, until that succeeds.
 //! The agent of a clone is not started until this node has fetched the notes of all other nodes that are up, because
 //! `rabbitmq-cluster` deletes its data if no other node has published that it is running.
 //!
@@ -41,8 +42,11 @@ const ATTRIBUTE_WRITE_TIMEOUT: Duration = Duration::from_secs(6);
 /// The failure reason that is recorded for a ban.
 const BAN_REASON: &str = "the resource agent banned the resource from this node";
 
-/// The number of attempts to send a note. A node that returns later receives all notes in an exchange.
+/// The number of immediate attempts to send a note, or to exchange all.
 const SEND_ATTEMPTS: u32 = 3;
+
+/// The interval at which the exchanges that replace failed requests are tried.
+const EXCHANGE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The notes about one node, as reported by that node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -69,7 +73,7 @@ pub(crate) fn broadcast_note(running: &Arc<LocalResources>, note: &Note) {
     }
     apply_note(running, note);
     for other in node.other_nodes() {
-        send_note(node, other.id, note.clone());
+        send_note(running, other.id, note.clone());
     }
 }
 
@@ -221,8 +225,25 @@ async fn exchange_now(running: &Arc<LocalResources>, peer: NodeId) {
             return replace_peer_notes(running, peer, &reported);
         }
     }
-    // A node of version 0.1.0 accepts only single notes, and sends its own unprompted.
-    own_notes(running).notes.into_iter().for_each(|note| send_note(&running.node, peer, note));
+    if running.node.supports_protocol(2) {
+        running.lock().note_exchanges_due.insert(peer);
+    } else {
+        // A node of version 0.1.0 accepts only single notes, and sends its own unprompted.
+        own_notes(running).notes.into_iter().for_each(|note| send_note(running, peer, note));
+    }
+}
+
+/// Exchanges notes with the nodes for which a request has failed although they stay up. A peer refuses the requests of a
+/// restarted daemon until it has accepted the new incarnation, and heartbeats may pass where connections do not. A node
+/// that is down has its exchange when it comes up. Never returns.
+pub async fn retry_exchanges(running: Arc<LocalResources>) {
+    loop {
+        clock::next_tick(EXCHANGE_RETRY_INTERVAL).await;
+        let due = std::mem::take(&mut running.lock().note_exchanges_due);
+        let up =
+            due.into_iter().filter(|peer| running.node.is_up(*peer) && running.node.supports_protocol(2));
+        futures::future::join_all(up.map(|peer| exchange_now(&running, peer))).await;
+    }
 }
 
 /// Exchanges notes with all nodes that are up and whose notes have not been received yet.
@@ -236,14 +257,15 @@ pub(super) async fn fetch_missing_notes(running: &Arc<LocalResources>) {
     futures::future::join_all(missing.map(|other| exchange_now(running, other.id))).await;
 }
 
-fn send_note(node: &Arc<LocalMember>, peer: NodeId, note: Note) {
-    let node = node.clone();
+fn send_note(running: &Arc<LocalResources>, peer: NodeId, note: Note) {
+    let running = running.clone();
     scheduling::spawn(async move {
         for _ in 0..SEND_ATTEMPTS {
-            if node.call(peer, peer_endpoints::NOTE, &note, REQUEST_TIMEOUT).await.is_ok() {
+            if running.node.call(peer, peer_endpoints::NOTE, &note, REQUEST_TIMEOUT).await.is_ok() {
                 return;
             }
         }
+        running.lock().note_exchanges_due.insert(peer);
     });
 }
 

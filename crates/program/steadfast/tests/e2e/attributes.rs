@@ -91,3 +91,34 @@ fn group_placement_follows_agent_attribute() {
         n3.run("plan --if node:n2=down").stdout.contains("n2 is down; only n3 can run the group")
     });
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn attributes_reach_a_restarted_daemon_whose_first_exchange_failed() {
+    let cluster = hosts!(3);
+    cluster.nodes().for_each(install_agent);
+    cluster.form(1..=3);
+    let [n1, n2, n3] = cluster.all();
+    n1.apply(FILE).exited(0);
+    let has_attribute = |status: &api::Status, of: Node<'_>| {
+        status.nodes.iter().any(|node| node.name == of.name() && node.attributes.contains_key("pingd"))
+    };
+    let status = n3.until("all attributes", |status| has_attribute(status, n1) && has_attribute(status, n2));
+    let (reachable, blocked) = if status.leader.as_deref() == Some("n2") { (n2, n1) } else { (n1, n2) };
+
+    n3.kill();
+    let id = blocked.name().trim_start_matches('n').to_owned();
+    n3.sh(&format!(
+        "nft add table inet t; for hook in input output; do
+             nft add chain inet t on_$hook \"{{ type filter hook $hook priority 0; }}\"; done
+         nft add rule inet t on_input ip saddr {{ 10.99.0.{id}, 10.99.1.{id} }} tcp dport 7400 reject with tcp reset
+         nft add rule inet t on_output ip daddr {{ 10.99.0.{id}, 10.99.1.{id} }} tcp dport 7400 reject with tcp reset"
+    ));
+    n3.start();
+    let status = n3.until("the notes of one peer", |status| {
+        status.quorum.present == 3 && has_attribute(status, reachable)
+    });
+    assert!(!has_attribute(&status, blocked), "the firewall has not prevented the exchange");
+    n3.sh("nft delete table inet t");
+    n3.until("the notes of the other peer", |status| has_attribute(status, blocked));
+}
