@@ -11,5 +11,6 @@ mod chains;
 mod foresight;
 mod migration;
 mod random;
+mod search;
 mod support;
 mod verdicts;

@@ -145,6 +145,11 @@ impl Search<'_, '_> {
             let level = &mut levels[depth];
             let was = self.pass.withdraw_choice(level.group);
             let is_first_time = is_backtracking && level.original.is_none();
+            let tried = was.as_ref().and_then(|was| was.places.first()).map(|at| at.node);
+            // Saved before the budget can end the search, so that the caller can restore it.
+            if is_first_time {
+                level.original = was;
+            }
             if is_first_time || !is_backtracking {
                 if !self.charge_all_nodes() {
                     return false;
@@ -152,9 +157,7 @@ impl Search<'_, '_> {
                 level.untried = ranked_nodes(self.pass, level.group);
             }
             if is_first_time {
-                let tried = was.as_ref().and_then(|was| was.places.first()).map(|at| at.node);
                 level.untried.retain(|node| Some(*node) != tried);
-                level.original = was;
             }
             match level.untried.pop() {
                 Some(node) => {
