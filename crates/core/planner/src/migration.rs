@@ -8,6 +8,7 @@ use crate::problem::{Group, Problem};
 use crate::view::{GroupView, State, View};
 use model::NodeName;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The state of a group's live migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,15 +125,10 @@ pub(crate) fn pin_with_related_groups(problem: &mut Problem<'_>, pinned: GroupIx
     problem.groups[pinned].may_fail_back = false;
 }
 
-fn transitive_closure(first: GroupIx, neighbors: impl Fn(GroupIx) -> Vec<GroupIx>) -> Vec<GroupIx> {
-    let (mut found, mut next) = (vec![first], 0);
-    while let Some(current) = found.get(next).copied() {
-        for other in neighbors(current) {
-            if !found.contains(&other) {
-                found.push(other);
-            }
-        }
-        next += 1;
+fn transitive_closure(first: GroupIx, neighbors: impl Fn(GroupIx) -> Vec<GroupIx>) -> BTreeSet<GroupIx> {
+    let (mut found, mut queue) = (BTreeSet::from([first]), vec![first]);
+    while let Some(current) = queue.pop() {
+        queue.extend(neighbors(current).into_iter().filter(|other| found.insert(*other)));
     }
     found
 }

@@ -41,6 +41,7 @@ pub(super) struct DraftStep<'a> {
     pub(super) node: NodeIx,
     pub(super) to: Option<NodeIx>,
     pub(super) not_before_ms: Option<u64>,
+    /// The steps that this step waits for. May repeat a step: searching it for each new edge would take quadratic time.
     pub(super) after: Vec<usize>,
     pub(super) cause: StepCause,
 }
@@ -62,6 +63,7 @@ pub(super) struct StepBounds {
 
 /// The steps under construction, with the first and last steps of each group.
 pub(super) struct Draft<'a> {
+    /// Sorted by group.
     pub(super) steps: Vec<DraftStep<'a>>,
     pub(super) bounds: IndexVec<GroupIx, StepBounds>,
     /// Groups that are stopped and started although they support live migration.
@@ -93,15 +95,22 @@ impl<'a> Draft<'a> {
         node: NodeIx,
         cause: StepCause,
     ) -> usize {
+        debug_assert!(self.steps.last().is_none_or(|last| last.group <= group), "steps are sorted by group");
         let resource = resource.into();
         let (to, not_before_ms, after) = (None, None, Vec::new());
         self.steps.push(DraftStep { action, group, resource, node, to, not_before_ms, after, cause });
         self.steps.len() - 1
     }
 
+    /// The indices of a group's steps.
+    pub(super) fn steps_of(&self, group: GroupIx) -> std::ops::Range<usize> {
+        let start = self.steps.partition_point(|step| step.group < group);
+        start..self.steps.partition_point(|step| step.group <= group)
+    }
+
     /// Makes `step` wait for `first`.
     pub(super) fn add_edge(&mut self, step: usize, first: usize) {
-        if step != first && !self.steps[step].after.contains(&first) {
+        if step != first {
             self.steps[step].after.push(first);
         }
     }
@@ -194,6 +203,7 @@ impl<'a> Draft<'a> {
         let group = &problem.groups[drafted.group];
         let mut after: Vec<usize> = drafted.after.iter().map(|first| ids[*first]).collect();
         after.sort_unstable();
+        after.dedup();
         Step {
             id: ids[step],
             action: drafted.action,

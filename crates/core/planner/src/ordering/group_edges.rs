@@ -211,26 +211,37 @@ fn add_departure_edges(problem: &Problem<'_>, placement: &Placement, draft: &mut
     if departures.is_empty() {
         return;
     }
+    let mut by_node = IndexVec::<NodeIx, _>::filled(problem.nodes.len(), Vec::new());
+    let mut by_group = IndexVec::<GroupIx, _>::filled(problem.groups.len(), Vec::new());
+    for departure in &departures {
+        by_node[departure.node].push(departure);
+        by_group[departure.group].push(departure);
+    }
+    let departures_of = |(other, _): &(GroupIx, SeparationScope)| &by_group[*other];
     for (ix, group) in problem.groups.iter() {
-        let others = || departures.iter().filter(|departure| departure.group != ix);
-        if !(group.uses.is_empty() && group.never_with.is_empty() && group.never_with_primary.is_empty()) {
-            for (node, step) in draft.bounds[ix].up_first.clone() {
-                for departure in others().filter(|departure| blocks_arrival(problem, group, node, departure))
-                {
+        for (node, step) in draft.bounds[ix].up_first.clone() {
+            let conflicting =
+                group.never_with.iter().chain(&group.never_with_primary).flat_map(departures_of);
+            let competing = if group.uses.is_empty() { &[] } else { by_node[node].as_slice() };
+            for departure in conflicting.chain(competing) {
+                if departure.group != ix && blocks_arrival(problem, group, node, departure) {
                     draft.add_edge(step, departure.step);
                 }
             }
         }
         // A promotion can happen on an instance that is already running, so it needs its own edges.
-        let steps = 0..if group.primary_never_with.is_empty() { 0 } else { draft.steps.len() };
-        for step in steps {
-            let (of, node) = (draft.steps[step].group, draft.steps[step].node);
-            if of == ix && draft.steps[step].action == Action::Promote {
-                let apart = |departure: &&Departure| {
-                    !departure.primary_only
-                        && violates_never_with(problem, &group.primary_never_with, node, departure)
-                };
-                for departure in others().filter(apart) {
+        for departure in group.primary_never_with.iter().flat_map(departures_of) {
+            for step in draft.steps_of(ix) {
+                if draft.steps[step].action == Action::Promote
+                    && departure.group != ix
+                    && !departure.primary_only
+                    && violates_never_with(
+                        problem,
+                        &group.primary_never_with,
+                        draft.steps[step].node,
+                        departure,
+                    )
+                {
                     draft.add_edge(step, departure.step);
                 }
             }

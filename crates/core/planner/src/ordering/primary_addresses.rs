@@ -11,6 +11,7 @@ use super::draft::Draft;
 use crate::ids::{GroupIx, NodeIx};
 use crate::plan::Action;
 use crate::problem::Problem;
+use std::collections::BTreeSet;
 
 /// The steps that stop the resources of a group on one node.
 struct StopSteps {
@@ -23,14 +24,13 @@ struct StopSteps {
 fn find_stop_steps(problem: &Problem<'_>, draft: &Draft<'_>, ix: GroupIx, step: usize) -> Option<StopSteps> {
     let (group, demotion) = (&problem.groups[ix], &draft.steps[step]);
     let runs_with_primary =
-        group.runs_with.iter().any(|target| target.primary && target.group == demotion.group);
-    if demotion.action != Action::Demote || !runs_with_primary {
+        || group.runs_with.iter().any(|target| target.primary && target.group == demotion.group);
+    if demotion.action != Action::Demote || !runs_with_primary() {
         return None;
     }
     let mut stops = StopSteps { addresses: Vec::new(), others: Vec::new() };
-    let here =
-        draft.steps.iter().enumerate().filter(|(_, other)| other.group == ix && other.node == demotion.node);
-    for (index, other) in here {
+    for index in draft.steps_of(ix).filter(|index| draft.steps[*index].node == demotion.node) {
+        let other = &draft.steps[index];
         let is_address =
             || group.resources().any(|(_, spec)| Some(&spec.name) == other.resource && spec.is_address());
         match other.action {
@@ -72,7 +72,36 @@ pub(super) fn delay_address_stops(problem: &Problem<'_>, draft: &mut Draft<'_>) 
             }
         }
     }
+    let mut prerequisites = Prerequisites::default();
     for (stop, demotion) in delayed {
-        draft.add_edge_unless_cyclic(stop, demotion);
+        prerequisites.add_transitively(draft, demotion, demotion);
+        let waiting = prerequisites.demotions_after(stop);
+        // The edge would form a cycle if the demotion waits for the stop.
+        if !waiting.contains(&demotion) {
+            draft.add_edge(stop, demotion);
+            waiting.into_iter().for_each(|later| prerequisites.add_transitively(draft, later, demotion));
+        }
+    }
+}
+
+/// Pairs of a step and a demotion that waits for it, directly or transitively. A demotion can wait for thousands of
+/// groups, so its prerequisites are searched once and not for the address of each group.
+#[derive(Default)]
+struct Prerequisites(BTreeSet<(usize, usize)>);
+
+impl Prerequisites {
+    /// Records that a demotion waits for `first`, and for all steps that `first` waits for.
+    fn add_transitively(&mut self, draft: &Draft<'_>, demotion: usize, first: usize) {
+        let mut queue = vec![first];
+        while let Some(step) = queue.pop() {
+            if self.0.insert((step, demotion)) {
+                queue.extend(&draft.steps[step].after);
+            }
+        }
+    }
+
+    /// The recorded demotions that wait for a step.
+    fn demotions_after(&self, step: usize) -> Vec<usize> {
+        self.0.range((step, 0)..=(step, usize::MAX)).map(|(_, demotion)| *demotion).collect()
     }
 }
