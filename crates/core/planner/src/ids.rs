@@ -84,6 +84,8 @@ impl<I: Copy + From<usize> + Into<usize>, T> IndexVec<I, T> {
 impl<I: Copy + Into<usize>, T> Index<I> for IndexVec<I, T> {
     type Output = T;
     fn index(&self, index: I) -> &T {
+        #[cfg(test)]
+        crate::tests::count_lookup();
         &self.rows[index.into()]
     }
 }

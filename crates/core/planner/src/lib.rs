@@ -38,6 +38,8 @@ mod report;
 pub mod request;
 pub mod resilience;
 mod sequence;
+#[cfg(test)]
+mod tests;
 pub mod verdicts;
 mod view;
 

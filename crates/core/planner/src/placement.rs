@@ -23,6 +23,7 @@ mod readers;
 mod readiness;
 mod search;
 mod single;
+mod usage;
 
 pub(crate) use constraints::{Exclusion, is_available, static_exclusion};
 pub(crate) use criteria::Criterion;
@@ -144,6 +145,7 @@ fn run_pass(
         if pass.choice(*group).reason == PlacementReason::Best && search::is_reassignable(&pass, *group) {
             pass.reassignable.push(*group);
         }
+        colocation::update_missing_targets(&mut pass, *group);
     }
     pass.into_choices()
 }

@@ -38,6 +38,8 @@ pub(crate) struct Problem<'a> {
     pub(crate) measures: Vec<&'a str>,
     /// Sets of groups of which only one may be starting at a time.
     pub(crate) one_at_a_time: Vec<Vec<GroupIx>>,
+    /// `runs_with` forms a cycle, which a valid configuration cannot contain.
+    pub(crate) has_colocation_cycle: bool,
 }
 
 /// A member, or a former member that still has an instance.

@@ -8,6 +8,7 @@ mod seed_range;
 mod brute_force;
 mod cases;
 mod chains;
+mod colocation;
 mod foresight;
 mod migration;
 mod random;

@@ -8,11 +8,13 @@ use super::{Choice, ChosenNode, Exclusion, PlacementReason, Suitability};
 use crate::ids::{GroupIx, NodeIx};
 use crate::problem::GroupTarget;
 use model::desired::SeparationScope;
+use std::collections::BTreeSet;
 
-/// The eligible nodes with their sort keys. Excluded nodes are appended to `verdicts`.
+/// The eligible nodes for `desired` instances, with their sort keys. Excluded nodes are appended to `verdicts`.
 fn eligible_nodes(
     pass: &PlacementPass<'_>,
     ix: GroupIx,
+    desired: usize,
     verdicts: &mut Vec<(NodeIx, Suitability)>,
 ) -> Vec<(NodeIx, RankKey)> {
     let mut eligible = Vec::new();
@@ -23,10 +25,15 @@ fn eligible_nodes(
         };
         match eligibility {
             Err(exclusion) => verdicts.push((node, Suitability::Excluded(exclusion))),
-            Ok(displaces) => eligible.push((node, criteria::rank_key(pass, ix, node, displaces))),
+            Ok(displaces) => eligible.push((node, displaces)),
         }
     }
-    eligible
+    let domain_of = |(node, _): &(NodeIx, _)| pass.problem.nodes[*node].domain;
+    let locations = match pass.problem.groups[ix].spec.policy.apart_by {
+        SeparationScope::Node => eligible.len(),
+        SeparationScope::FailureDomain => eligible.iter().map(domain_of).collect::<BTreeSet<_>>().len(),
+    };
+    criteria::rank_nodes(pass, ix, &eligible, desired.min(locations))
 }
 
 /// Chooses the best nodes for the instances of a clone, and the primaries among them.
@@ -36,7 +43,7 @@ pub(super) fn place_clone(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice {
     let clones = group.clones.unwrap_or_default();
     let desired = clones.max.map_or(problem.nodes.len(), |max| max as usize);
     let mut verdicts = Vec::with_capacity(problem.nodes.len());
-    let mut eligible = eligible_nodes(pass, ix, &mut verdicts);
+    let mut eligible = eligible_nodes(pass, ix, desired, &mut verdicts);
     let mut places: Vec<ChosenNode> = Vec::new();
     let mut worst = None;
     while places.len() < desired {

@@ -79,8 +79,34 @@ impl RankKey {
     }
 }
 
+/// Computes the sort keys of the eligible nodes for a group that gets at most `chosen_max` of them.
+///
+/// The followers are evaluated only if a node can lose. They then have fewer eligible nodes themselves, so a follower is
+/// evaluated for at most as many links of a chain as there are nodes.
+pub(super) fn rank_nodes(
+    pass: &PlacementPass<'_>,
+    ix: GroupIx,
+    eligible: &[(NodeIx, Displaces)],
+    chosen_max: usize,
+) -> Vec<(NodeIx, RankKey)> {
+    let followers = match eligible.len() > chosen_max {
+        true => Followers::of_group(pass, ix),
+        false => Followers::none(pass, ix),
+    };
+    eligible
+        .iter()
+        .map(|(node, displaces)| (*node, rank_key(pass, ix, &followers, *node, *displaces)))
+        .collect()
+}
+
 /// Computes the sort key of an eligible node for a group.
-pub(super) fn rank_key(pass: &PlacementPass<'_>, ix: GroupIx, node: NodeIx, displaces: Displaces) -> RankKey {
+pub(super) fn rank_key(
+    pass: &PlacementPass<'_>,
+    ix: GroupIx,
+    followers: &Followers<'_, '_>,
+    node: NodeIx,
+    displaces: Displaces,
+) -> RankKey {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let here = pass.is_currently_on(ix, node);
     let move_target = pass.feasible_move_target(ix);
@@ -88,7 +114,6 @@ pub(super) fn rank_key(pass: &PlacementPass<'_>, ix: GroupIx, node: NodeIx, disp
     let runs = pass.is_healthy_on(ix, node);
     // The group may be healthy on a node where its state is unknown, so no other node outranks it until it is probed.
     let is_unknown = here && group.instance_on(node).is_some_and(crate::problem::Instance::is_unknown);
-    let followers = Followers::of_group(pass, ix);
     let value_of = |criterion: Criterion| -> i64 {
         match criterion {
             Criterion::Displacement | Criterion::Colocation | Criterion::FailedStart if is_unknown => 0,

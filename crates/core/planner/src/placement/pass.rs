@@ -1,12 +1,15 @@
 //! The state of a placement pass: the nodes and capacity taken by groups that have been placed, and by groups that
 //! are still on their current nodes and await their turn.
 
+use super::colocation::{self, MissingTargets, Summaries};
 use super::constraints::{self, Presence};
+use super::usage::UsageByPriority;
 use super::{Choice, ChosenNode, Exclusion, single};
 use crate::ids::{GroupIx, IndexVec, NodeIx};
 use crate::problem::{GroupTarget, Problem, is_acceptable};
 use model::desired::SeparationScope;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 /// The state of one pass.
 pub(super) struct PlacementPass<'p> {
@@ -24,8 +27,10 @@ pub(super) struct PlacementPass<'p> {
     has_begun: IndexVec<GroupIx, bool>,
     /// The current placements that will be vacated: the group must stop, is excluded, or has a move request.
     departures: BTreeSet<(GroupIx, NodeIx)>,
-    /// The capacity used by groups that stay and await their turn, per node, measure and priority.
-    pending_uses: IndexVec<NodeIx, Vec<BTreeMap<i32, u128>>>,
+    /// The capacity used by groups that stay and await their turn, per node and measure.
+    pending_uses: IndexVec<NodeIx, Vec<UsageByPriority>>,
+    /// From the lowest to the highest priority of any group.
+    pub(super) priorities: RangeInclusive<i32>,
     used: IndexVec<NodeIx, Vec<u64>>,
     /// The number of groups that are placed on each node, or stay there.
     count: IndexVec<NodeIx, usize>,
@@ -34,6 +39,8 @@ pub(super) struct PlacementPass<'p> {
     pub(super) reassignable: Vec<GroupIx>,
     /// The number of node evaluations that searches may still use in this pass.
     pub(super) search_budget: u32,
+    pub(super) missing_targets: MissingTargets,
+    pub(super) summaries: Summaries,
 }
 
 impl<'p> PlacementPass<'p> {
@@ -44,6 +51,7 @@ impl<'p> PlacementPass<'p> {
         is_real: bool,
         focus: Option<GroupIx>,
     ) -> Self {
+        let priorities = priority_range(problem);
         let mut pass = Self {
             problem,
             focus,
@@ -55,33 +63,42 @@ impl<'p> PlacementPass<'p> {
             departures: BTreeSet::new(),
             pending_uses: IndexVec::filled(
                 problem.nodes.len(),
-                vec![BTreeMap::new(); problem.measures.len()],
+                vec![UsageByPriority::new(priorities.clone()); problem.measures.len()],
             ),
+            priorities,
             used: IndexVec::filled(problem.nodes.len(), vec![0; problem.measures.len()]),
             count: IndexVec::filled(problem.nodes.len(), 0),
             forced_departures: BTreeMap::new(),
             reassignable: Vec::new(),
             search_budget: super::search::PASS_EVALUATIONS_MAX,
+            missing_targets: MissingTargets::new(problem),
+            summaries: Summaries::default(),
         };
-        for (ix, group) in problem.groups.iter() {
-            let must_stop =
-                problem.is_wanted_offline(ix) || crate::problem::stopping_resource(group).is_some();
-            for at in &current[ix] {
-                let is_moving_away = pass.move_target(ix).is_some_and(|move_target| {
-                    move_target != at.node
-                        && constraints::static_exclusion(problem, ix, move_target, false).is_none()
-                });
-                let exclusion =
-                    constraints::static_exclusion(problem, ix, at.node, true).filter(|_| !must_stop);
-                if must_stop || is_moving_away || exclusion.is_some() {
-                    pass.departures.insert((ix, at.node));
-                } else {
-                    pass.add_pending(ix, at.node);
-                }
-                pass.forced_departures.extend(exclusion.map(|exclusion| (ix, (at.node, exclusion))));
-            }
+        for ix in order {
+            pass.record_current_nodes(*ix);
+            colocation::update_missing_targets(&mut pass, *ix);
         }
         pass
+    }
+
+    /// Records for each current node of a group whether the group leaves it, or stays there until its turn.
+    fn record_current_nodes(&mut self, ix: GroupIx) {
+        let problem = self.problem;
+        let must_stop =
+            problem.is_wanted_offline(ix) || crate::problem::stopping_resource(&problem.groups[ix]).is_some();
+        for at in self.current_nodes(ix) {
+            let is_moving_away = self.move_target(ix).is_some_and(|move_target| {
+                move_target != at.node
+                    && constraints::static_exclusion(problem, ix, move_target, false).is_none()
+            });
+            let exclusion = constraints::static_exclusion(problem, ix, at.node, true).filter(|_| !must_stop);
+            if must_stop || is_moving_away || exclusion.is_some() {
+                self.departures.insert((ix, at.node));
+            } else {
+                self.add_pending(ix, at.node);
+            }
+            self.forced_departures.extend(exclusion.map(|exclusion| (ix, (at.node, exclusion))));
+        }
     }
 
     /// Counts a group on its current node until its turn.
@@ -89,7 +106,7 @@ impl<'p> PlacementPass<'p> {
         self.count[node] += 1;
         let priority = self.problem.groups[group].priority;
         for (measure, amount) in &self.problem.groups[group].uses {
-            *self.pending_uses[node][*measure].entry(priority).or_default() += u128::from(*amount);
+            self.pending_uses[node][*measure].add_usage(priority, *amount);
         }
     }
 
@@ -166,15 +183,14 @@ impl<'p> PlacementPass<'p> {
         for at in self.current[group].iter().filter(|at| !self.departures.contains(&(group, at.node))) {
             self.count[at.node] -= 1;
             for (measure, amount) in &self.problem.groups[group].uses {
-                if let Some(sum) = self.pending_uses[at.node][*measure].get_mut(&priority) {
-                    *sum -= u128::from(*amount);
-                }
+                self.pending_uses[at.node][*measure].remove_usage(priority, *amount);
             }
         }
     }
 
     /// Records the decision for a group and reserves its capacity.
     pub(super) fn commit_choice(&mut self, group: GroupIx, choice: Choice) {
+        colocation::invalidate_summaries(self, group, &choice.places);
         for at in &choice.places {
             self.count[at.node] += 1;
             for (measure, amount) in &self.problem.groups[group].uses {
@@ -187,6 +203,7 @@ impl<'p> PlacementPass<'p> {
     /// Withdraws the decision for a group and frees its capacity.
     pub(super) fn withdraw_choice(&mut self, group: GroupIx) -> Option<Choice> {
         let choice = self.choices[group].take()?;
+        colocation::invalidate_summaries(self, group, &choice.places);
         for at in &choice.places {
             self.count[at.node] -= 1;
             for (measure, amount) in &self.problem.groups[group].uses {
@@ -273,11 +290,8 @@ impl<'p> PlacementPass<'p> {
     /// The usage of a measure on a node, in two parts: that of placed groups and of staying groups with at least this
     /// priority, and that of staying groups with a lower priority, which can be displaced.
     pub(super) fn capacity_used(&self, node: NodeIx, measure: usize, priority: i32) -> (u64, u64) {
-        let pending = &self.pending_uses[node][measure];
-        let fixed: u128 = pending.range(priority..).map(|(_, sum)| sum).sum();
-        let displaceable: u128 = pending.range(..priority).map(|(_, sum)| sum).sum();
-        let bounded = |sum: u128| u64::try_from(sum).unwrap_or(u64::MAX);
-        (self.used[node][measure].saturating_add(bounded(fixed)), bounded(displaceable))
+        let (fixed, displaceable) = self.pending_uses[node][measure].split_at(priority);
+        (self.used[node][measure].saturating_add(fixed), displaceable)
     }
 
     /// The number of groups on a node.
@@ -293,6 +307,11 @@ impl<'p> PlacementPass<'p> {
             self.forced_departures,
         )
     }
+}
+
+fn priority_range(problem: &Problem<'_>) -> RangeInclusive<i32> {
+    let priorities = || problem.groups.values().map(|group| group.priority);
+    priorities().min().unwrap_or(0)..=priorities().max().unwrap_or(0)
 }
 
 /// Inverts an order that contains every group once.

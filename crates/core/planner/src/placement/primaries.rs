@@ -19,7 +19,10 @@ pub(super) fn choose_primaries(pass: &PlacementPass<'_>, ix: GroupIx, places: &m
     if desired == 0 {
         return;
     }
-    let followers = Followers::of_primary(pass, ix);
+    let followers = match places.len() > desired {
+        true => Followers::of_primary(pass, ix),
+        false => Followers::none(pass, ix),
+    };
     let mut candidates: Vec<_> = places
         .iter()
         .enumerate()

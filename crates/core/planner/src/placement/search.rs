@@ -7,10 +7,12 @@
 //! involved, and stops after a bounded number of node evaluations: in a cluster that is too small it cannot succeed,
 //! and must fail quickly.
 
+use super::colocation::Followers;
 use super::pass::PlacementPass;
 use super::{Choice, ChosenNode, PlacementReason, Suitability, criteria, single};
 use crate::ids::{GroupIx, NodeIx};
 use model::desired::SeparationScope;
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 /// Maximum number of node evaluations for all searches of a pass, on the order of ten milliseconds.
@@ -79,6 +81,10 @@ impl Search<'_, '_> {
     /// The reassignable groups that may block this group, directly or transitively, in placement order.
     fn blocking_groups(&mut self, ix: GroupIx) -> Vec<GroupIx> {
         let mut nodes = self.relevant_nodes(ix);
+        // The loop is not charged to the budget, so it must not run for each unplaced group once that is exhausted.
+        if nodes.is_empty() {
+            return Vec::new();
+        }
         let mut found: BTreeSet<GroupIx> = BTreeSet::new();
         let mut far = self.pass.reassignable.clone();
         loop {
@@ -181,6 +187,7 @@ impl Search<'_, '_> {
     fn build_choice(&self, ix: GroupIx, node: NodeIx) -> Choice {
         let pass = &*self.pass;
         let best = ranked_nodes(pass, ix).last().copied();
+        let followers = LazyCell::new(|| Followers::of_group(pass, ix));
         let verdict = |other: NodeIx| match single::check_constraints(pass, ix, other) {
             _ if other == node => Suitability::Chosen,
             Err(exclusion) => Suitability::Excluded(exclusion),
@@ -188,8 +195,8 @@ impl Search<'_, '_> {
             Ok(_) if Some(other) == best => Suitability::Yields,
             Ok(displaces) => {
                 let (chosen_key, other_key) = (
-                    criteria::rank_key(pass, ix, node, displaces),
-                    criteria::rank_key(pass, ix, other, displaces),
+                    criteria::rank_key(pass, ix, &followers, node, displaces),
+                    criteria::rank_key(pass, ix, &followers, other, displaces),
                 );
                 Suitability::Outranked(chosen_key.first_difference(&other_key))
             }
@@ -202,11 +209,9 @@ impl Search<'_, '_> {
 /// The nodes that are currently eligible for a group, with the best one last.
 fn ranked_nodes(pass: &PlacementPass<'_>, ix: GroupIx) -> Vec<NodeIx> {
     let nodes = pass.problem.nodes.indices();
-    let eligible = nodes.filter_map(|node| {
-        let displaces = single::check_constraints(pass, ix, node).ok()?;
-        Some((criteria::rank_key(pass, ix, node, displaces), node))
-    });
-    let mut eligible: Vec<_> = eligible.collect();
-    eligible.sort_unstable_by(|left, right| right.cmp(left));
-    eligible.into_iter().map(|(_, node)| node).collect()
+    let eligible: Vec<_> =
+        nodes.filter_map(|node| Some((node, single::check_constraints(pass, ix, node).ok()?))).collect();
+    let mut ranked = criteria::rank_nodes(pass, ix, &eligible, 1);
+    ranked.sort_unstable_by(|(_, left), (_, right)| right.cmp(left));
+    ranked.into_iter().map(|(node, _)| node).collect()
 }

@@ -1,8 +1,8 @@
 //! Placement of a group that runs on one node.
 
-use super::colocation::Followers;
+use super::colocation::can_all_followers_run;
 use super::constraints::{self, Displaces};
-use super::criteria::{self, RankKey};
+use super::criteria;
 use super::pass::PlacementPass;
 use super::{Choice, ChosenNode, Exclusion, PlacementReason, Suitability};
 use crate::ids::{GroupIx, NodeIx};
@@ -14,19 +14,12 @@ pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice 
     if let Some(node) = uncontested_node(pass, ix) {
         return Choice { places: chosen(node), reason: PlacementReason::Stays, verdicts: Vec::new() };
     }
-    let mut best: Option<(RankKey, NodeIx)> = None;
-    let mut ranked = Vec::new();
+    let mut eligible = Vec::new();
     let mut verdicts = Vec::with_capacity(pass.problem.nodes.len());
     for node in pass.problem.nodes.indices() {
         match check_constraints(pass, ix, node) {
             Err(exclusion) => verdicts.push((node, Suitability::Excluded(exclusion))),
-            Ok(displaces) => {
-                let key = criteria::rank_key(pass, ix, node, displaces);
-                ranked.push((node, key));
-                if best.is_none_or(|(best_key, _)| key < best_key) {
-                    best = Some((key, node));
-                }
-            }
+            Ok(displaces) => eligible.push((node, displaces)),
         }
     }
     let departure = pass.current_nodes(ix).first().and_then(|place| {
@@ -38,7 +31,8 @@ pub(super) fn place_single(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Choice 
     if let Some((node, exclusion)) = departure {
         pass.record_departure(ix, node, exclusion);
     }
-    let Some((best_key, node)) = best else {
+    let ranked = criteria::rank_nodes(pass, ix, &eligible, 1);
+    let Some((node, best_key)) = ranked.iter().min_by_key(|(_, key)| key).copied() else {
         return Choice { places: Vec::new(), reason: PlacementReason::NoEligibleNode, verdicts };
     };
     verdicts.extend(ranked.into_iter().map(|(other, key)| match other == node {
@@ -68,7 +62,7 @@ pub(super) fn check_constraints(
 
 /// Fast path: the group's current node, if its failback policy keeps it there and no higher-ranking criterion can
 /// favor another node.
-fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
+fn uncontested_node(pass: &mut PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
     let (problem, group) = (pass.problem, &pass.problem.groups[ix]);
     let node = pass.current_nodes(ix).first()?.node;
     let is_sticky = !group.may_fail_back && pass.feasible_move_target(ix).is_none() && pass.focus != Some(ix);
@@ -78,6 +72,6 @@ fn uncontested_node(pass: &PlacementPass<'_>, ix: GroupIx) -> Option<NodeIx> {
         && constraints::check_against_other_groups(pass, ix, node) == Ok(Displaces(false))
         && !has_failed_start(problem, group, node)
         && !is_retried(problem, group, node)
-        && Followers::of_group(pass, ix).penalty(node) == 0;
+        && can_all_followers_run(pass, ix, node);
     is_fine.then_some(node)
 }

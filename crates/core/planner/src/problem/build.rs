@@ -81,6 +81,7 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
         groups: IndexVec::new(Vec::new()),
         measures: measures.clone(),
         one_at_a_time: Vec::new(),
+        has_colocation_cycle: false,
     };
     // The view's groups are sorted by name too, so both lists are merged in one pass.
     let mut known = view.groups.iter().peekable();
@@ -95,6 +96,7 @@ pub(crate) fn build_problem<'a>(spec: &'a ClusterSpec, view: &'a View) -> Proble
     });
     problem.groups = IndexVec::new(groups.collect());
     derive_relations(&mut problem);
+    problem.has_colocation_cycle = has_colocation_cycle(&problem);
     mark_drained_nodes(&mut problem);
     crate::migration::pin_failed_migrations(&mut problem);
     crate::held_primary::hold_primaries(&mut problem);
@@ -341,20 +343,26 @@ fn derive_relations(problem: &mut Problem<'_>) {
     }
 }
 
+fn has_colocation_cycle(problem: &Problem<'_>) -> bool {
+    let targets_of = |ix: usize| problem.groups[GroupIx(ix)].runs_with.iter().map(|target| target.group.0);
+    !cycles::find_back_edges(problem.groups.len(), targets_of).is_empty()
+}
+
 /// Whether `group` must run with `other`, directly or through a chain of `runs_with`.
 fn is_colocated_with(problem: &Problem<'_>, group: GroupIx, other: GroupIx) -> bool {
-    let mut queue = vec![group];
-    let mut next = 0;
-    while let Some(current) = queue.get(next).copied() {
+    if problem.groups[other].colocated.is_empty() {
+        return false;
+    }
+    let (mut queue, mut visited) = (vec![group], BTreeSet::new());
+    while let Some(current) = queue.pop() {
         for aim in &problem.groups[current].runs_with {
             if aim.group == other {
                 return true;
             }
-            if !queue.contains(&aim.group) {
+            if visited.insert(aim.group) {
                 queue.push(aim.group);
             }
         }
-        next += 1;
     }
     false
 }
