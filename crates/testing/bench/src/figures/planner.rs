@@ -12,7 +12,7 @@ mod pacemaker;
 use crate::problem::BenchError;
 use crate::report::{Figure, Target};
 use crate::sample::Sample;
-use cluster::{Cluster, OF_GROUP};
+use cluster::{Cluster, OF_GROUP, Shape};
 use model::desired::ClusterSpec;
 use planner::hypothesis::Hypothesis;
 use planner::{State, View};
@@ -32,6 +32,10 @@ const MEMORY_MIB: f64 = 100.0;
 const FAILURE_MS: f64 = 5.0;
 /// Target for simulating the failure of every node in turn, in milliseconds.
 const WHAT_IF_MS: f64 = 1_000.0;
+/// Nodes and groups of the clusters in which `runs_with` connects all groups.
+const COLOCATED: (usize, usize) = (32, 2_000);
+/// Target for one plan of [`COLOCATED`], in milliseconds.
+const COLOCATED_MS: f64 = 300.0;
 /// Number of runs for each figure.
 const RUNS: usize = 25;
 
@@ -54,6 +58,7 @@ pub(crate) fn measure() -> Result<Vec<Figure>, BenchError> {
     );
     figures.extend(growth(&usual.spec, &lost));
     figures.extend([true, false].map(growth_of_one_group));
+    figures.extend(Shape::ALL.into_iter().flat_map(time_colocated));
     figures.extend(failures(&usual));
     figures.push(what_if(&usual));
     figures.extend(memory::figures(USUAL, MEMORY_MIB)?);
@@ -133,6 +138,18 @@ fn growth_of_one_group(is_chain: bool) -> Figure {
     Figure::number(format!("plan: 10 x the {shape} resources of a group cost"), many / few, "times")
         .against(Target::AtMost(15.0))
         .note(format!("CPU time; {:.1} ms for 4,000", many * 1_000.0))
+}
+
+/// Times the plans for groups that `runs_with` connects: the first one, a steady one, and one after their node is lost.
+fn time_colocated(shape: Shape) -> [Figure; 3] {
+    let cluster = Cluster::colocated(COLOCATED.0, COLOCATED.1, shape);
+    let cold = cluster.view.clone();
+    let cluster = cluster.with_groups_online(|_| 0);
+    let lost = cluster.after(&cluster::lost(0));
+    [("cold start", &cold), ("steady", &cluster.view), ("a node lost", &lost)].map(|(state, view)| {
+        time(&format!("{}, {state}", shape.as_str()), COLOCATED, &cluster.spec, view)
+            .against(Target::AtMost(COLOCATED_MS))
+    })
 }
 
 /// Times the plan after one resource failure: a local restart, and a failover of the group.

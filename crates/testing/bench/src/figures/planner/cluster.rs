@@ -16,6 +16,37 @@ pub(super) const OF_GROUP: usize = 4;
 /// Memory used by each group that declares a requirement.
 const USES: u64 = 10;
 
+/// The graph that `runs_with` forms between the groups of a cluster.
+#[derive(Clone, Copy)]
+pub(super) enum Shape {
+    Chain,
+    Star,
+    /// A balanced binary tree.
+    Tree,
+}
+
+impl Shape {
+    pub(super) const ALL: [Self; 3] = [Self::Chain, Self::Star, Self::Tree];
+
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Chain => "chain",
+            Self::Star => "star",
+            Self::Tree => "tree",
+        }
+    }
+
+    /// Returns the number of the group with which a group runs. Group 0 runs with none.
+    fn target_of(self, number: usize) -> Option<usize> {
+        let previous = number.checked_sub(1)?;
+        Some(match self {
+            Self::Chain => previous,
+            Self::Star => 0,
+            Self::Tree => previous / 2,
+        })
+    }
+}
+
 /// A cluster configuration and the planner's view of its state.
 pub(super) struct Cluster {
     pub(super) spec: ClusterSpec,
@@ -56,6 +87,18 @@ impl Cluster {
         cluster
     }
 
+    /// Returns a cold cluster in which each group runs with, and starts after, its target in the shape.
+    pub(super) fn colocated(nodes: usize, groups: usize, shape: Shape) -> Self {
+        let mut cluster = Self::cold(nodes, groups, false);
+        for (number, group) in cluster.spec.groups.iter_mut().enumerate() {
+            let Some(target) = shape.target_of(number) else { continue };
+            let target = model::desired::Target { group: named("g", target), primary: false };
+            group.policy.start_after = vec![AnyOf::One(target.clone())];
+            group.policy.runs_with = vec![target];
+        }
+        cluster
+    }
+
     /// Returns a cold cluster with insufficient capacity. Some groups cannot be placed, and the planner has to
     /// consider displacing groups that were placed earlier.
     pub(super) fn too_small(nodes: usize, groups: usize) -> Self {
@@ -69,10 +112,14 @@ impl Cluster {
     /// Returns a cluster with all groups online, placed round-robin. This satisfies their preferred owners
     /// and anti-affinity constraints.
     pub(super) fn placed(nodes: usize, groups: usize, rich: bool) -> Self {
-        let mut cluster = Self::cold(nodes, groups, rich);
-        for (number, group) in cluster.spec.groups.iter().enumerate() {
+        Self::cold(nodes, groups, rich).with_groups_online(|number| at(number, rich) % nodes)
+    }
+
+    /// Returns the cluster with every group online. `owner_of` maps the number of a group to that of its node.
+    pub(super) fn with_groups_online(mut self, owner_of: impl Fn(usize) -> usize) -> Self {
+        for (number, group) in self.spec.groups.iter().enumerate() {
             let copy = InstanceView {
-                node: node(at(number, rich) % nodes),
+                node: node(owner_of(number)),
                 owned: true,
                 takeover: Takeover::Now,
                 primary: false,
@@ -81,9 +128,9 @@ impl Cluster {
                 resources: group.resources.iter().map(|one| (one.name.clone(), State::Online)).collect(),
             };
             let known = GroupView { instances: vec![copy], ..GroupView::default() };
-            cluster.view.groups.insert(group.name.clone(), known);
+            self.view.groups.insert(group.name.clone(), known);
         }
-        cluster
+        self
     }
 
     /// Returns the view after applying a hypothesis.
