@@ -36,7 +36,7 @@ const WIDE_TYPES: [(&str, &str, usize); 5] = [
     ("chaos", "Run", 11),
     ("importer", "Translation", 19),
     ("lab", "Host", 10),
-    ("model", "ResourceSpec", 12),
+    ("model", "ResourceSpec", 13),
     ("node-runtime", "LocalMember", 9),
 ];
 

@@ -68,7 +68,7 @@ fn is_reported_error(outcome: &Outcome) -> bool {
     )
 }
 
-/// What the runner does next for a migration.
+/// The runner's next action in a migration.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Wait,
@@ -81,7 +81,7 @@ pub(super) enum Step {
     Abort(String),
 }
 
-/// What the result of a migration's call means for the resource.
+/// The effect of the result of a migration's call on the resource.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CallEffect {
     Nothing,

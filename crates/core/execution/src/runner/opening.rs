@@ -206,17 +206,9 @@ impl Runner {
             Phase::Opening(generation) | Phase::Open(generation) if generation == current => return Ok(()),
             _ => return refuse(format!("group {group} is being stopped on this node")),
         }
-        if !self.protection_matches_record {
-            return refuse(
-                "this node's current gate and watchdog are not recorded in the cluster database yet"
-                    .to_owned(),
-            );
-        }
+        self.ensure_protection_recorded()?;
         if phase.is_closed() {
-            let is_inherited = found_running && self.ownerships.take_inherited(ownership);
-            if !is_inherited && self.ownerships.is_released(group, current) {
-                return refuse(format!("this node has released {ownership}"));
-            }
+            self.ensure_not_released(ownership, found_running)?;
         }
         let until = self.holder.open(clock.boot, ownership)?;
         let targets = self.holders().gate_targets(group);
@@ -237,6 +229,27 @@ impl Runner {
             self.verify_route_metrics(group);
         }
         self.groups.mark_changed(group);
+        Ok(())
+    }
+
+    fn ensure_protection_recorded(&self) -> Result<(), OrderError> {
+        if !self.protection_matches_record {
+            let why = "this node's current gate and watchdog are not recorded in the cluster database yet";
+            return Err(OrderError::InvalidState(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Rejects a released generation, unless it was inherited from a previous incarnation and still runs.
+    fn ensure_not_released(
+        &mut self,
+        ownership: &GroupGeneration,
+        found_running: bool,
+    ) -> Result<(), OrderError> {
+        let is_inherited = found_running && self.ownerships.take_inherited(ownership);
+        if !is_inherited && self.ownerships.is_released(&ownership.group, ownership.generation) {
+            return Err(OrderError::InvalidState(format!("this node has released {ownership}")));
+        }
         Ok(())
     }
 

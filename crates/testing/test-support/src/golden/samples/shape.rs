@@ -8,7 +8,7 @@ use serde::de::{self, DeserializeOwned, Visitor};
 use serde_json::Value;
 use std::fmt;
 
-/// What a failed deserialization reveals about a type.
+/// The facts that a failed deserialization reveals about a type.
 #[derive(Debug)]
 enum Shape {
     /// The fields of a struct, or the variants of an enum.
