@@ -44,8 +44,8 @@ pub(crate) struct Args {
     /// Time in seconds for which `busy` observes each cluster
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub(crate) watch: u64,
-    /// Measure only these cases: profiles of `node-lost` and `busy`, loads of `busy`, products or rows of `peers`, and
-    /// `cpu` of `drill` and `observation`
+    /// Measure only these cases: profiles of `node-lost` and `busy`, loads of `busy`, products or rows of `peers`,
+    /// `cpu` of `drill` and `observation`, and `steadfast` of `postgresql`
     #[arg(long, value_name = "CASE", value_delimiter = ',', value_parser = CASES)]
     pub(crate) only: Vec<String>,
     /// Compute one plan for this number of nodes and groups, and print its memory usage

@@ -76,47 +76,46 @@ struct Results {
 pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchError> {
     let default = run_rounds(&BuiltIn::form(&place.binary, "default").await?, place.rounds, true)?;
     let fast = run_rounds(&BuiltIn::form(&place.binary, "fast").await?, place.rounds, false)?;
-    let patroni = run_rounds(&Patroni::form()?, place.rounds.min(PATRONI_ROUNDS_MAX), true)?;
+    let patroni = match place.only.is_empty() {
+        true => Some(run_rounds(&Patroni::form()?, place.rounds.min(PATRONI_ROUNDS_MAX), true)?),
+        false => None,
+    };
+    let patroni = patroni.as_ref();
     let peer = |all: &[Duration]| in_ms(Sample::from(all.to_vec()).median());
+    let switchover_target = patroni.map_or(Target::None, |patroni| Target::AtMost(peer(&patroni.switchover)));
     let row = |name, own: &Results, of: fn(&Results) -> &[Duration], target| {
-        let theirs = of(&patroni);
-        let note = format!(
-            "{}; Patroni {:.0} ms, {}",
-            describe_range(of(own)),
-            peer(theirs),
-            describe_range(theirs)
-        );
+        let theirs =
+            patroni.map(of).map(|all| format!("; Patroni {:.0} ms, {}", peer(all), describe_range(all)));
+        let note = describe_range(of(own)) + &theirs.unwrap_or_default();
         Figure::time(name, Sample::from(of(own).to_vec()).median()).against(target).note(note)
     };
     let mut figures = vec![
         row("primary's node lost", &default, |all| &all.primary_lost, Target::AtMost(3_000.0)),
         row("primary's node lost, fast", &fast, |all| &all.primary_lost, Target::AtMost(1_000.0)),
-        row("planned switchover", &default, |all| &all.switchover, Target::AtMost(peer(&patroni.switchover))),
+        row("planned switchover", &default, |all| &all.switchover, switchover_target),
         row("planned switchover, libpq", &default, |all| &all.switchover_with_libpq, Target::AtMost(600.0)),
         row("primary's node lost, under load", &default, |all| &all.primary_lost_under_load, Target::None),
         row("planned switchover, under load", &default, |all| &all.switchover_under_load, Target::None),
         row("synchronous replica lost", &default, |all| &all.replica_lost, Target::AtMost(3_000.0)),
         row("from its boot until it is in sync", &default, |all| &all.rejoin, Target::None),
     ];
-    figures.extend(safety_figures(&default, &fast, &patroni));
+    figures.extend(safety_figures(&default, &fast, patroni));
     Ok(figures)
 }
 
-fn safety_figures(default: &Results, fast: &Results, patroni: &Results) -> [Figure; 2] {
+fn safety_figures(default: &Results, fast: &Results, patroni: Option<&Results>) -> [Figure; 2] {
     let percent = |count: usize, total: usize| count as f64 * 100.0 / total.max(1) as f64;
     let (rejoins, losses) =
         (default.rejoin.len() + fast.rejoin.len(), default.primary_lost.len() + fast.primary_lost.len());
+    let their_rejoins =
+        patroni.map(|it| format!("; Patroni {} of {}", it.rejoin.len(), it.primary_lost.len()));
     [
         Figure::number("old primary rejoins by itself", percent(rejoins, losses), "%")
             .against(Target::AtLeast(100.0))
-            .note(format!(
-                "{rejoins} of {losses}; Patroni {} of {}",
-                patroni.rejoin.len(),
-                patroni.primary_lost.len()
-            )),
+            .note(format!("{rejoins} of {losses}{}", their_rejoins.unwrap_or_default())),
         Figure::number("acknowledged rows lost", (default.lost_rows + fast.lost_rows) as f64, "rows")
             .against(Target::AtMost(0.0))
-            .note(format!("Patroni {}", patroni.lost_rows)),
+            .note(patroni.map(|it| format!("Patroni {}", it.lost_rows)).unwrap_or_default()),
     ]
 }
 
