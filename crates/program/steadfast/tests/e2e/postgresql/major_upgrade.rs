@@ -167,7 +167,7 @@ fn stale_former_primary_is_not_upgraded() {
     // As if the primary had changed just after the move.
     let (_, after_the_move) = commands_after(UPGRADE).split_once('\n').unwrap();
     let refusal = upgrade.run_commands(stale, after_the_move).exited(1);
-    assert!(refusal.stdout.contains("offline"), "{}", refusal.stderr);
+    assert!(refusal.stderr.contains("db: offline"), "{}", refusal.stderr);
     stale.sh(&format!("test -e {DATA_DIR}/standby.signal"));
 
     upgrade.run_step(stale, CANCEL).ok();
