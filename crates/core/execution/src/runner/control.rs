@@ -42,7 +42,7 @@ pub(super) struct GroupFacts<'r> {
 
 /// One resource while an input is processed. Its caller reports the changes.
 pub(super) struct ResourceControl<'r> {
-    /// Has the resource, because nothing here removes one.
+    /// Has the resource. Only [`Self::mark_stopped`] can remove it, and that consumes the control.
     pub(super) local: &'r mut LocalGroup,
     pub(super) name: &'r ResourceName,
     pub(super) facts: GroupFacts<'r>,
