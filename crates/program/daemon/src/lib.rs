@@ -85,6 +85,7 @@ pub fn run(config_file: &Path) -> ExitCode {
     let started = Config::load(config_file).map_err(StartError::from).and_then(|config| {
         let runtime = runtime_builder().build()?;
         let is_real_time = scheduling::make_real_time();
+        scheduling::start_throttle()?;
         runtime.block_on(serve(config, is_real_time))
     });
     match started {

@@ -56,6 +56,7 @@ pub fn run_with(registry: fn() -> Registry) -> ExitCode {
         // priority either way.
         let make_real_time = || drop(scheduling::make_real_time());
         make_real_time();
+        scheduling::start_throttle()?;
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().on_thread_start(make_real_time).build()?;
         let served = runtime.block_on(async { serve(UnixStream::from_std(socket)?, registry()).await });

@@ -10,15 +10,19 @@
 //!   real-time thread takes.
 //! * Threads and processes started by a real-time thread get normal priority (`SCHED_RESET_ON_FORK`), so agents and
 //!   services never inherit real-time priority.
+//! * A busy process regularly gives up its priority for a moment ([`start_throttle`]), so that services keep running.
 //!
 //! It is not fatal if the kernel denies real-time scheduling: everything still works unless the machine is overloaded.
 
 mod heap;
 mod policy;
 mod spawn;
+mod threads;
+mod throttle;
 
 pub use heap::release_free_memory;
 pub use spawn::{BoxedTask, spawn, spawn_blocking};
+pub use throttle::start_throttle;
 
 use policy::Policy;
 use std::io;
@@ -30,7 +34,7 @@ use tokio::task::JoinHandle;
 /// Fails without `CAP_SYS_NICE`, or if the thread's cgroup has no real-time budget. The thread's policy is then
 /// unchanged.
 pub fn make_real_time() -> io::Result<()> {
-    policy::set(Policy::RealTime)
+    threads::request(Policy::RealTime)
 }
 
 /// Gives the calling thread a real-time priority lower than that of [`make_real_time`]. Intended for work that the
@@ -39,12 +43,12 @@ pub fn make_real_time() -> io::Result<()> {
 /// # Errors
 /// As [`make_real_time`].
 pub fn make_low_real_time() -> io::Result<()> {
-    policy::set(Policy::LowRealTime)
+    threads::request(Policy::LowRealTime)
 }
 
-/// Whether the calling thread has a real-time priority.
+/// Whether the calling thread has a real-time priority, apart from the pauses of [`start_throttle`].
 pub fn is_real_time() -> bool {
-    policy::is_real_time()
+    threads::requested() != Policy::Normal
 }
 
 /// Runs a long computation on a blocking thread, which has normal priority until the computation returns.
@@ -89,7 +93,7 @@ impl LoweredPriorityGuard {
     fn new(policy: Policy) -> Self {
         let was_real_time = is_real_time();
         // Lowering the priority requires no privileges.
-        let is_lowered = was_real_time && policy::set(policy).is_ok();
+        let is_lowered = was_real_time && threads::request(policy).is_ok();
         Self { was_real_time: is_lowered }
     }
 }
@@ -106,9 +110,15 @@ impl Drop for LoweredPriorityGuard {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::policy::ThreadId;
+
+    /// Asks the kernel, unlike the function of the same name in the parent module.
+    fn is_real_time() -> bool {
+        ThreadId::current().policy() != Policy::Normal
+    }
 
     /// Whether this process may use real-time scheduling. If not, records the test as skipped.
-    fn is_permitted(test: &str) -> bool {
+    pub(crate) fn is_permitted(test: &str) -> bool {
         let is_permitted = std::thread::spawn(|| make_real_time().is_ok()).join().unwrap();
         if !is_permitted {
             lab::machine_lacks(test, "permission for real-time scheduling");

@@ -120,6 +120,8 @@ pub(crate) enum FigureGroup {
     DaemonBack,
     /// Failovers caused by one-second stalls
     Stall,
+    /// Interruptions of a running group while 9,999 groups are added
+    LargeEdit,
     /// Outage of a running group during a repair of all nodes
     Repair,
     /// Detection latency of component changes, and the CPU cost of monitoring them
@@ -183,6 +185,7 @@ impl FigureGroup {
             Self::DaemonBack => "Daemon restart within the lease",
             Self::Repair => "Repair of all nodes",
             Self::Stall => "One-second stalls",
+            Self::LargeEdit => "A running group during a large edit",
             Self::Components => "Components",
             Self::Noise => "Components under unrelated file activity",
             Self::Closure => "Dependencies of a program",
@@ -205,6 +208,7 @@ impl FigureGroup {
                 self,
                 Self::History
                     | Self::Busy
+                    | Self::LargeEdit
                     | Self::Peers
                     | Self::PacemakerComponents
                     | Self::Tickle

@@ -173,6 +173,7 @@ async fn collect_figures(
         FigureGroup::Restart => failed::measure(place).await,
         FigureGroup::DaemonBack => back::measure(place).await,
         FigureGroup::Stall => stall::measure(place).await,
+        FigureGroup::LargeEdit => failover::large_edit::measure(place).await,
         FigureGroup::Repair => repaired::measure(place).await,
         FigureGroup::Components => components::detection(place).await,
         FigureGroup::Noise => components::noise(place).await,

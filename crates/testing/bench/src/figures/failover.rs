@@ -8,7 +8,7 @@
 //!   or a fence device.
 //! * `reserved`: the owner of a reserved disk loses power. It uses no referee.
 //! * `owners`: the owner is partitioned, or frozen and thawed.
-//! * `moved`, `failed`, `daemon`, `stall`, `repaired`: no node fails.
+//! * `moved`, `failed`, `daemon`, `stall`, `repaired`, `large_edit`: no node fails.
 //! * `tickle`: clients that wait on open TCP connections. It uses no referee.
 //! * `routed`: a routed address beside one on a single segment. It probes with TCP instead of ARP.
 //! * `drill`: a broken standby, and a takeover while drills run. `publish`: the files of a group.
@@ -24,6 +24,7 @@ pub(crate) mod drill;
 pub(crate) mod failed;
 pub(crate) mod fenced;
 pub(crate) mod history;
+pub(crate) mod large_edit;
 pub(crate) mod lost;
 pub(crate) mod moved;
 pub(crate) mod observation;

@@ -210,7 +210,12 @@ fn online(status: &Status) -> usize {
 }
 
 pub(crate) fn file(size: usize) -> String {
-    let mut text = "[cluster]\nname = \"bench\"\n".to_owned();
+    "[cluster]\nname = \"bench\"\n".to_owned() + &groups(size)
+}
+
+/// The tables of `size` groups with one `dummy` resource each.
+pub(super) fn groups(size: usize) -> String {
+    let mut text = String::new();
     for number in 0..size {
         // Writing to a string cannot fail.
         let _ = write!(
