@@ -116,7 +116,7 @@ pub enum RequestKey {
 /// The state of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequestState {
-    /// Sent, with no response yet. `wanted_again` is set if a later plan contained the same step. That plan's inputs
+    /// Sent, with no response yet. `requested_again` is set if a step of a later plan waits for it. That plan's inputs
     /// may already have included the result, in which case no further input change follows the response.
     Sent { requested_again: bool },
     /// The node accepted the order at this time. Its reports show the progress from this incarnation and number on.
@@ -182,6 +182,8 @@ impl Executor {
         let withdrawals = self.watch_withdrawals(inputs.state.revision);
         let to_withdraw: BTreeSet<_> = withdrawals.iter().filter_map(demoted_instance).collect();
         current.extend(withdrawals);
+        let assignments = self.unapplied_assignments(inputs.state.revision);
+        current.extend(assignments.values().cloned());
         let desired = inputs
             .revoke_or_release()
             .chain(inputs.withdraw_primaries(plan))
@@ -196,6 +198,10 @@ impl Executor {
             if withdraws_promotion || promotes_withdrawn {
                 continue;
             }
+            if let Some(earlier) = conflicting_assignment(&assignments, &key) {
+                self.replan_after_response(earlier);
+                continue;
+            }
             current.insert(key.clone());
             if !inputs.may_dispatch(&dispatch) {
                 // No input changes when the wait ends, and the plan cannot schedule it: it has only the wall clock.
@@ -203,10 +209,8 @@ impl Executor {
             } else if !self.is_outstanding(inputs, &key) {
                 self.requests.insert(key.clone(), RequestState::Sent { requested_again: false });
                 dispatches.push((key, dispatch));
-            } else if let Some(RequestState::Sent { requested_again: wanted_again }) =
-                self.requests.get_mut(&key)
-            {
-                *wanted_again = true;
+            } else {
+                self.replan_after_response(&key);
             }
         }
         // Forget requests that the plan no longer contains, so that they are sent immediately if they reappear.
@@ -233,6 +237,27 @@ impl Executor {
     fn record_response(&mut self, key: &RequestKey, response: RequestState) {
         let before = self.requests.insert(key.clone(), response);
         self.needs_replan |= before == Some(RequestState::Sent { requested_again: true });
+    }
+
+    /// Makes the response to a request trigger a new plan. Has no effect if the response has arrived.
+    fn replan_after_response(&mut self, key: &RequestKey) {
+        if let Some(RequestState::Sent { requested_again }) = self.requests.get_mut(key) {
+            *requested_again = true;
+        }
+    }
+
+    /// The assignment of each group whose result is not in the database at `applied`.
+    fn unapplied_assignments(&self, applied: Revision) -> BTreeMap<GroupName, RequestKey> {
+        let assignments = self.requests.iter().filter_map(|(key, request)| {
+            let RequestKey::Step(Action::Acquire, group, _, _) = key else { return None };
+            let is_unapplied = match request {
+                RequestState::Sent { .. } => true,
+                RequestState::Committed(revision) => applied < *revision,
+                _ => false,
+            };
+            is_unapplied.then(|| (group.clone(), key.clone()))
+        });
+        assignments.collect()
     }
 
     /// The earliest time at which a request is retried or checked again. Zero means immediately.
@@ -297,6 +322,16 @@ impl Executor {
             }
         }
     }
+}
+
+/// The unapplied assignment of the same group to another node, if `key` is an assignment. Both expect the same
+/// generation, so the database would reject the later one, and with it the other assignments of its batch.
+fn conflicting_assignment<'a>(
+    unapplied: &'a BTreeMap<GroupName, RequestKey>,
+    key: &RequestKey,
+) -> Option<&'a RequestKey> {
+    let RequestKey::Step(Action::Acquire, group, _, _) = key else { return None };
+    unapplied.get(group).filter(|earlier| *earlier != key)
 }
 
 /// The steps of a plan, without the probes beyond [`PROBES_PER_NODE_MAX`].

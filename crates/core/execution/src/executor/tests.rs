@@ -144,6 +144,30 @@ fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
     assert_eq!(run_with_report(REVOKED, open), [], "the node closes the group itself");
 }
 
+/// While thousands of groups are being assigned, each plan may balance the remaining ones differently.
+#[test]
+fn group_is_not_assigned_elsewhere_until_its_earlier_assignment_has_a_result() {
+    let earlier = RequestKey::Step(Action::Acquire, "web".parse().unwrap(), None, NodeId(1));
+    let with_earlier_assignment = || {
+        let mut executor = Executor::default();
+        executor.requests.insert(earlier.clone(), RequestState::Sent { requested_again: false });
+        assert_eq!(dispatched(&mut executor, 5_000, true), []);
+        executor
+    };
+    let mut executor = with_earlier_assignment();
+    executor.record_committed(&earlier, Revision(1));
+    assert_eq!(executor.next_wakeup(), Some(Moment::default()));
+    for now_ms in [5_001, 5_002] {
+        assert_eq!(dispatched(&mut executor, now_ms, true), [], "the revision has not been applied");
+    }
+
+    let mut executor = with_earlier_assignment();
+    executor.record_refused(Moment::from_ms(5_000), &earlier);
+    assert!(executor.next_wakeup().is_some());
+    let assigned = dispatched(&mut executor, 5_001, true);
+    assert!(matches!(assigned[..], [Dispatch::Own { node: NodeId(2), .. }]), "{assigned:?}");
+}
+
 #[test]
 fn blocked_assignment_is_polled_without_input_change() {
     let mut executor = Executor::default();
