@@ -200,7 +200,7 @@ impl<'r> ResourceControl<'r> {
         }
         self.local.lifecycle.cancel_start(self.name);
         let resource = self.resource_mut();
-        resource.recovery = Recovery::None;
+        resource.recovery.enter(Recovery::None);
         let state = resource.state();
         match (state, resource.call) {
             (State::Offline | State::Stopping, _) | (State::StopFailed, Some(_)) => return false,

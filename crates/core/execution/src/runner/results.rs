@@ -234,6 +234,10 @@ impl Runner {
         let goes_on = match verb {
             Verb::Demote => {
                 self.stop(group, name);
+                // Every stop cancels a recovery, but this one is a step of it.
+                if let Some(resource) = self.groups.resource_mut(group, name) {
+                    resource.recovery.enter(Recovery::Possible);
+                }
                 outcome.is_success()
             }
             _ if is_stopped(outcome) => {
@@ -248,7 +252,7 @@ impl Runner {
             }
         };
         if let Some(resource) = self.groups.resource_mut(group, name) {
-            resource.recovery = if goes_on { Recovery::InProgress } else { Recovery::None };
+            resource.recovery.enter(if goes_on { Recovery::InProgress } else { Recovery::None });
         }
     }
 
@@ -271,7 +275,7 @@ impl Runner {
         for local in self.groups.all_mut() {
             for resource in local.resources.values_mut() {
                 if resource.recovery != Recovery::None && !is_primary(&local.name) {
-                    resource.recovery = Recovery::None;
+                    resource.recovery.enter(Recovery::None);
                 }
             }
         }

@@ -27,11 +27,26 @@ pub(super) enum Recovery {
 }
 
 impl Recovery {
+    pub(super) fn enter(&mut self, next: Self) {
+        let is_allowed = match next {
+            // A recovery may be cancelled, and a failure may be reported, at any time.
+            Self::None | Self::Possible => true,
+            Self::InProgress => matches!(self, Self::Possible | Self::InProgress),
+            Self::Restarted => *self == Self::InProgress,
+        };
+        debug_assert!(is_allowed, "a recovery cannot go from {self:?} to {next:?}");
+        *self = next;
+    }
+
     /// Whether a call with this verb is the demotion or the promotion of a recovery. The promotion ends the recovery.
     pub(super) fn take_step(&mut self, verb: Verb) -> bool {
         match verb {
             Verb::Demote => *self == Self::InProgress,
-            Verb::Promote => std::mem::replace(self, Self::None) == Self::Restarted,
+            Verb::Promote => {
+                let is_last_step = *self == Self::Restarted;
+                self.enter(Self::None);
+                is_last_step
+            }
             _ => false,
         }
     }
@@ -49,16 +64,16 @@ impl ResourceControl<'_> {
             && self.local.primary
             && self.local.resources.len() == 1
             && self.is_promotable_agent();
-        self.resource_mut().recovery = if is_possible { Recovery::Possible } else { Recovery::None };
+        self.resource_mut().recovery.enter(if is_possible { Recovery::Possible } else { Recovery::None });
     }
 
     /// Begins a recovery when the leader orders a demotion, or cancels it if the instance does not stay primary.
     pub(super) fn update_recovery(&mut self, stays_primary: bool) {
         let resource = self.resource_mut();
         if !stays_primary {
-            resource.recovery = Recovery::None;
+            resource.recovery.enter(Recovery::None);
         } else if resource.recovery == Recovery::Possible && resource.call.is_none() {
-            resource.recovery = Recovery::InProgress;
+            resource.recovery.enter(Recovery::InProgress);
             self.call(Verb::Demote);
         }
     }
@@ -68,12 +83,28 @@ impl ResourceControl<'_> {
         // The recovery may have been cancelled during the start.
         self.local.primary &= self.local.runs_other_than(self.name);
         let recovery = &mut self.resource_mut().recovery;
-        *recovery = if *recovery == Recovery::InProgress { Recovery::Restarted } else { Recovery::None };
+        recovery.enter(if *recovery == Recovery::InProgress { Recovery::Restarted } else { Recovery::None });
     }
 
     /// Whether the stop of this failed resource is part of the recovery of a replica. A stop that ends a primary role or
     /// an ownership is never delayed by a notification.
     pub(super) fn is_recovered_as_replica(&self) -> bool {
         self.is_promotable_agent() && !self.local.primary && !self.local.phase().is_closing()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Recovery::{InProgress, None, Possible, Restarted};
+
+    #[test]
+    fn recovery_skips_no_step() {
+        let mut recovery = None;
+        [Possible, InProgress, InProgress, Restarted, None].into_iter().for_each(|next| recovery.enter(next));
+        for (mut from, to) in
+            [(None, InProgress), (Restarted, InProgress), (None, Restarted), (Possible, Restarted)]
+        {
+            test_support::assert_panics("a recovery cannot go", move || from.enter(to));
+        }
     }
 }
