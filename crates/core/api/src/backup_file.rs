@@ -160,12 +160,21 @@ pub fn decode_with_archives(file: &[u8]) -> Result<(Backup, Vec<Vec<u8>>), Backu
     let backup: Backup = serde_json::from_slice(data).map_err(damaged)?;
     let state = &backup.state;
     let has_valid_ids = state.nodes.keys().chain(state.evicted.keys()).all(|id| *id <= state.last_node);
-    let highest_counter = state.revision.0.max(state.last_node.0).max(state.last_generation.0);
-    if state.nodes.is_empty() || !has_valid_ids || highest_counter > COUNTER_MAX {
+    if state.nodes.is_empty() || !has_valid_ids || highest_counter(state) > COUNTER_MAX {
         return Err(damaged("it lists no nodes, or its node IDs or counters are out of range"));
     }
     let archives = archives.into_iter().map(|text| BASE64_STANDARD.decode(text).map_err(damaged));
     Ok((backup, archives.collect::<Result<_, _>>()?))
+}
+
+/// The highest of the counters that a restored cluster increments.
+fn highest_counter(state: &model::stored::ClusterState) -> u64 {
+    let removed_replicas = state.removed_data.iter().filter_map(|data| data.replicas.as_ref());
+    let replicas = state.replicas.values().chain(removed_replicas);
+    let of_replicas = replicas.flat_map(|record| [record.version, record.epoch]);
+    let of_groups = state.groups.values().map(|record| record.generation.0);
+    let of_cluster = [state.revision.0, state.last_node.0, state.last_generation.0];
+    of_replicas.chain(of_groups).chain(of_cluster).max().unwrap_or_default()
 }
 
 /// Returns the JSON of a file whose length and checksum match its header.
@@ -277,6 +286,27 @@ mod tests {
         for (file, cause) in cases {
             let error = decode(&file).unwrap_err().to_string();
             assert!(error.contains(cause), "{cause}: {error}");
+        }
+    }
+
+    #[test]
+    fn counter_of_a_group_that_would_overflow_is_rejected() {
+        use model::stored::{ClusterState, ReplicaRecord};
+        let changes: [fn(&mut ReplicaRecord, &mut model::Generation); 3] = [
+            |replicas, _| replicas.version = u64::MAX,
+            |replicas, _| replicas.epoch = u64::MAX,
+            |_, generation| generation.0 = u64::MAX,
+        ];
+        for change in changes {
+            let mut backup = decode(GOLDEN.as_bytes()).unwrap();
+            let ClusterState { replicas, groups, .. } = &mut backup.state;
+            let name: model::GroupName = "db".parse().unwrap();
+            change(
+                replicas.entry(name.clone()).or_default(),
+                &mut groups.entry(name).or_default().generation,
+            );
+            let result = encode(&backup, &[]).and_then(|file| decode(&file));
+            assert!(result.is_err_and(|error| error.to_string().contains("out of range")));
         }
     }
 
