@@ -11,7 +11,8 @@ fn down_nodes(status: &Status) -> Vec<&str> {
 #[test]
 #[ignore = "cargo xtask test"]
 fn learner_detects_the_loss_and_the_return_of_another_learner() {
-    let cluster = Cluster::in_process(test_name!(), 17, lab::Slot::exclusive().unwrap());
+    let _slot = lab::Slot::exclusive().unwrap();
+    let cluster = Cluster::in_process(test_name!(), 17);
     let nodes = cluster.all::<17>();
     cluster.form([1]);
     nodes[0].apply("[cluster]\nname = \"shop\"\nprofile = \"patient\"\n").ok();

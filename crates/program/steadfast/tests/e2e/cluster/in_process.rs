@@ -23,11 +23,10 @@ use tracing_subscriber::prelude::*;
 pub(super) struct InProcessHosts {
     pub(super) hosts: Vec<InProcessHost>,
     _dir: tempfile::TempDir,
-    _slot: lab::Slot,
 }
 
 impl InProcessHosts {
-    pub(super) fn new(count: u8, slot: lab::Slot) -> Self {
+    pub(super) fn new(count: u8) -> Self {
         let levels = Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
         let lines = tracing_subscriber::fmt::layer().with_test_writer().with_thread_names(true);
         // Fails if another test of this process was first.
@@ -35,7 +34,7 @@ impl InProcessHosts {
         let (network, dir) = (MemoryNetwork::default(), tempfile::tempdir().unwrap());
         let root = dir.path().canonicalize().unwrap();
         let hosts = (1..=count).map(|number| InProcessHost::new(&network, &root, number)).collect();
-        Self { hosts, _dir: dir, _slot: slot }
+        Self { hosts, _dir: dir }
     }
 }
 

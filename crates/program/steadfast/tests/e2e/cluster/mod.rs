@@ -21,8 +21,10 @@ use std::time::{Duration, Instant};
 /// How long a test waits for a state. A longer wait indicates a defect, even on the slowest machine.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The interval between polls. A poll may start a process or two, which compete with the daemons for CPU time.
-const POLL_INTERVAL: Duration = Duration::from_millis(40);
+/// The bounds of the interval between polls, which is a tenth of the time waited so far. Polls at the shorter interval
+/// take more CPU time than an idle cluster does.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(40);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// The name of the cluster that [`Cluster::form`] creates.
 pub(crate) const NAME: &str = "shop";
@@ -69,7 +71,7 @@ macro_rules! formed {
 /// Like `formed!`, but the nodes run in this process. `in_process!(0 of 3)` starts no daemon, like `hosts!(3)`.
 macro_rules! in_process {
     (0 of $hosts:literal) => {
-        crate::e2e::cluster::Cluster::in_process(test_name!(), $hosts, lab::Slot::shared().unwrap())
+        crate::e2e::cluster::Cluster::in_process(test_name!(), $hosts)
     };
     ($members:literal) => {
         in_process!($members of $members)
@@ -104,8 +106,8 @@ impl Cluster {
     }
 
     /// Creates in-process hosts on which no daemon runs yet; see `in_process!`.
-    pub(crate) fn in_process(test: &str, hosts: u8, slot: lab::Slot) -> Self {
-        Self::with_hosts(test, Hosts::InProcess(InProcessHosts::new(hosts, slot)))
+    pub(crate) fn in_process(test: &str, hosts: u8) -> Self {
+        Self::with_hosts(test, Hosts::InProcess(InProcessHosts::new(hosts)))
     }
 
     fn with_hosts(test: &str, hosts: Hosts) -> Self {
@@ -236,7 +238,7 @@ pub(crate) fn wait_for_within<T>(timeout: Duration, what: &str, mut poll: impl F
             return found;
         }
         assert!(started.elapsed() < timeout, "timed out after {} s waiting for {what}", timeout.as_secs());
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep((started.elapsed() / 10).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
     }
 }
 

@@ -1,7 +1,8 @@
 //! The recipes of the manual: Debian's services with their own units, from `adopt` through a move, a hang, a power cut, a
 //! boot and a stall.
 
-// needs-packages: bind9-dnsutils, curl, dnsmasq, haproxy, mosquitto, mosquitto-clients, nginx-light, procps, python3, unbound
+// needs-packages: curl, haproxy, nginx-light, procps, python3
+// needs-packages-full: bind9-dnsutils, dnsmasq, mosquitto, mosquitto-clients, unbound
 // needs-packages-full: apache2, bind9, busybox-static, conntrackd, gunicorn, kea-dhcp4-server, mariadb-server, memcached
 // needs-packages-full: nftables, openssl, openvpn, pgbouncer, php-fpm, postfix, postgresql, python3-psycopg2, redis-server
 // needs-packages-full: resource-agents, rsyslog, samba, smbclient, squid, tomcat10
@@ -392,11 +393,12 @@ fn every_recipe_is_tested() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn nginx_survives_the_faults() {
     check_recipe(test_name!(), &NGINX);
 }
 
+/// The other recipes take the same steps in the third tier.
 #[test]
 #[ignore = "cargo xtask test"]
 fn haproxy_survives_the_faults() {
@@ -422,7 +424,7 @@ fn squid_survives_the_faults() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn unbound_survives_the_faults() {
     check_recipe(test_name!(), &UNBOUND);
 }
@@ -434,7 +436,7 @@ fn bind_survives_the_faults() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn dnsmasq_survives_the_faults() {
     check_recipe(test_name!(), &DNSMASQ);
 }
@@ -452,7 +454,7 @@ fn postfix_survives_the_faults() {
 }
 
 #[test]
-#[ignore = "cargo xtask test"]
+#[ignore = "cargo xtask test --full"]
 fn mosquitto_survives_the_faults() {
     check_recipe(test_name!(), &MOSQUITTO);
 }
