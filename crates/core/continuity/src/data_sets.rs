@@ -19,7 +19,7 @@ const REMOVED_DATA_MAX: usize = 1_000;
 struct Source<'s> {
     user: DataUser<'s>,
     /// The node on which the resource last ran.
-    home: Option<NodeId>,
+    data_node: Option<NodeId>,
     /// No other node has the data.
     is_local: bool,
     /// The record of a replicated resource. It is the default if the data has never had a primary.
@@ -40,9 +40,14 @@ pub(crate) fn follow_resources(
     let edited: Vec<&GroupSpec> = edited_groups(&after, before).collect();
     let targets: Vec<DataUser<'_>> = edited.iter().flat_map(|group| data_users(group, renames)).collect();
     follow_replicas(state, &mut sources, &targets)?;
-    let homes = follow_homes(&mut sources, &targets, &after);
+    let locations = follow_locations(&mut sources, &targets, &after);
     for group in edited {
-        set_home(state, group, before.group(&group.name), homes.get(&group.name).map_or(&[], Vec::as_slice))?;
+        set_data_node(
+            state,
+            group,
+            before.group(&group.name),
+            locations.get(&group.name).map_or(&[], Vec::as_slice),
+        )?;
     }
     let mut left: Vec<RemovedData> =
         sources.into_iter().filter_map(|source| to_removed(source, &targets)).collect();
@@ -76,7 +81,7 @@ fn data_users<'s>(group: &'s GroupSpec, renames: &NameMap) -> Vec<DataUser<'s>> 
 fn removed_source(data: &RemovedData) -> Source<'_> {
     let mut user = DataUser::new(&data.group, &data.spec);
     user.is_removed = true;
-    Source { user, home: data.home, is_local: true, replicas: data.replicas.clone() }
+    Source { user, data_node: data.data_node, is_local: true, replicas: data.replicas.clone() }
 }
 
 /// The node on which the group's only instance or its primary runs, or ran when the node was lost.
@@ -89,13 +94,13 @@ fn writing_node(record: &GroupRecord) -> Option<NodeId> {
 /// The data users of a group before the edit. Takes the group's replica record out of the database.
 fn take_sources<'s>(state: &mut ClusterState, group: &'s GroupSpec) -> Vec<Source<'s>> {
     let record = state.groups.get(&group.name);
-    let (home, owner) = (record.and_then(|record| record.home), record.and_then(writing_node));
+    let (data_node, owner) = (record.and_then(|record| record.data_node), record.and_then(writing_node));
     let to_source = |spec: &'s ResourceSpec| {
         let is_local = group.has_local_data(spec);
         let is_replicated = group.replicated_resource().is_some_and(|(own, _)| own.name == spec.name);
         Source {
             user: DataUser::new(&group.name, spec),
-            home: if is_local { home.or(owner) } else { owner.or(home) },
+            data_node: if is_local { data_node.or(owner) } else { owner.or(data_node) },
             is_local,
             replicas: is_replicated.then(|| state.replicas.remove(&group.name).unwrap_or_default()),
         }
@@ -159,7 +164,7 @@ fn path_of(user: &DataUser<'_>) -> String {
 }
 
 /// Local data that a group needs.
-struct Home {
+struct DataLocation {
     node: NodeId,
     /// The resource that used the data before the edit.
     path: String,
@@ -168,20 +173,20 @@ struct Home {
 }
 
 /// Returns the local data of each group, and takes it from the sources that have a certain successor.
-fn follow_homes(
+fn follow_locations(
     sources: &mut [Source<'_>],
     targets: &[DataUser<'_>],
     after: &ClusterSpec,
-) -> BTreeMap<GroupName, Vec<Home>> {
-    let known = sources.iter_mut().filter(|source| !source.user.is_removed || source.home.is_some());
+) -> BTreeMap<GroupName, Vec<DataLocation>> {
+    let known = sources.iter_mut().filter(|source| !source.user.is_removed || source.data_node.is_some());
     let mut sources: Vec<&mut Source<'_>> = known.collect();
     let users: Vec<&DataUser<'_>> = sources.iter().map(|source| &source.user).collect();
     let found = match_data(&users, &targets.iter().collect::<Vec<_>>());
-    let (mut homes, mut continued) = (BTreeMap::<GroupName, Vec<Home>>::new(), BTreeSet::new());
+    let (mut locations, mut continued) = (BTreeMap::<GroupName, Vec<DataLocation>>::new(), BTreeSet::new());
     for (target, at) in
         targets.iter().zip(found).flat_map(|(user, all)| all.into_iter().map(move |at| (user, at)))
     {
-        let Source { user, home, is_local, .. } = &*sources[at];
+        let Source { user, data_node, is_local, .. } = &*sources[at];
         let is_continued = match user.likeness_to(target) {
             Likeness::Same => true,
             Likeness::Possible | Likeness::Unlikely => {
@@ -190,15 +195,19 @@ fn follow_homes(
             Likeness::Different => false,
         };
         continued.extend(is_continued.then_some(at));
-        if let Some(node) = *home
+        if let Some(node) = *data_node
             && after.group(target.group).is_some_and(|group| group.has_local_data(target.spec))
         {
             let is_new = user.is_removed || !is_local || user.group != target.group;
-            homes.entry(target.group.clone()).or_default().push(Home { node, path: path_of(user), is_new });
+            locations.entry(target.group.clone()).or_default().push(DataLocation {
+                node,
+                path: path_of(user),
+                is_new,
+            });
         }
     }
-    continued.into_iter().for_each(|at| sources[at].home = None);
-    homes
+    continued.into_iter().for_each(|at| sources[at].data_node = None);
+    locations
 }
 
 fn machine_name(state: &ClusterState, node: NodeId) -> Option<&NodeName> {
@@ -212,43 +221,46 @@ pub fn is_same_machine(state: &ClusterState, one: NodeId, other: NodeId) -> bool
 }
 
 /// Records where an edited group has its local data. New data will be on the node that runs the group.
-fn set_home(
+fn set_data_node(
     state: &mut ClusterState,
     group: &GroupSpec,
     before: Option<&GroupSpec>,
-    homes: &[Home],
+    locations: &[DataLocation],
 ) -> Result<(), Rejection> {
-    if homes.iter().any(|home| !is_same_machine(state, home.node, homes[0].node)) {
-        return Err(describe_conflict(state, group, homes));
+    if locations.iter().any(|location| !is_same_machine(state, location.node, locations[0].node)) {
+        return Err(describe_conflict(state, group, locations));
     }
     if group.local_database().is_none() {
         if !group.resources.iter().any(|spec| holds_data(spec) || spec.is_container()) {
-            state.groups.get_mut(&group.name).into_iter().for_each(|record| record.home = None);
+            state.groups.get_mut(&group.name).into_iter().for_each(|record| record.data_node = None);
         }
         return Ok(());
     }
     let ownerships = state.groups.get(&group.name).into_iter().flat_map(|record| &record.ownerships);
     let owner =
         ownerships.filter(|(_, copy)| copy.stage == OwnershipStage::Held).map(|(node, _)| *node).next();
-    let Some(home) = homes.first().map(|home| home.node).or(owner) else {
-        state.groups.get_mut(&group.name).into_iter().for_each(|record| record.home = None);
+    let Some(data_node) = locations.first().map(|location| location.node).or(owner) else {
+        state.groups.get_mut(&group.name).into_iter().for_each(|record| record.data_node = None);
         return Ok(());
     };
     let record = state.groups.entry(group.name.clone()).or_default();
-    record.home = Some(home);
+    record.data_node = Some(data_node);
     // A move request is consent to leave the data behind, but only the data that the group had at the time.
-    if before.and_then(GroupSpec::local_database).is_none() || homes.iter().any(|home| home.is_new) {
-        record.move_target.take_if(|target| *target != home);
+    if before.and_then(GroupSpec::local_database).is_none()
+        || locations.iter().any(|location| location.is_new)
+    {
+        record.move_target.take_if(|target| *target != data_node);
     }
     Ok(())
 }
 
-fn describe_conflict(state: &ClusterState, group: &GroupSpec, homes: &[Home]) -> Rejection {
-    let describe = |home: &Home| {
-        let node = machine_name(state, home.node).map_or_else(|| home.node.to_string(), ToString::to_string);
-        format!("that of {} on {node}", home.path)
+fn describe_conflict(state: &ClusterState, group: &GroupSpec, locations: &[DataLocation]) -> Rejection {
+    let describe = |location: &DataLocation| {
+        let node =
+            machine_name(state, location.node).map_or_else(|| location.node.to_string(), ToString::to_string);
+        format!("that of {} on {node}", location.path)
     };
-    let places: BTreeSet<String> = homes.iter().map(describe).collect();
+    let places: BTreeSet<String> = locations.iter().map(describe).collect();
     let why = format!(
         "it would need local data from several nodes ({}); keep the resources in separate groups until `steadfast \
          group move` has brought them to one node, or name the resource that is continued with `renamed_from`",
@@ -259,7 +271,7 @@ fn describe_conflict(state: &ClusterState, group: &GroupSpec, homes: &[Home]) ->
 
 /// The records of a source that no resource has taken over.
 fn to_removed(source: Source<'_>, targets: &[DataUser<'_>]) -> Option<RemovedData> {
-    let Source { user, home, is_local, mut replicas } = source;
+    let Source { user, data_node, is_local, mut replicas } = source;
     // A resource that uses the data without the record may write to any replica.
     let uses_data = |target: &DataUser<'_>| match target.likeness_to(&user) {
         Likeness::Same => true,
@@ -269,8 +281,8 @@ fn to_removed(source: Source<'_>, targets: &[DataUser<'_>]) -> Option<RemovedDat
     if let Some(record) = replicas.as_mut().filter(|_| targets.iter().any(uses_data)) {
         distrust_once(record);
     }
-    let (group, spec, home) = (user.group.clone(), user.spec.clone(), home.filter(|_| is_local));
-    (home.is_some() || replicas.is_some()).then_some(RemovedData { group, spec, home, replicas })
+    let (group, spec, data_node) = (user.group.clone(), user.spec.clone(), data_node.filter(|_| is_local));
+    (data_node.is_some() || replicas.is_some()).then_some(RemovedData { group, spec, data_node, replicas })
 }
 
 fn distrust_once(record: &mut ReplicaRecord) {
@@ -285,8 +297,9 @@ fn distrust_once(record: &mut ReplicaRecord) {
 /// have been written under another group name: it has no group, or such a record has a later epoch of the same data.
 pub fn adopt_earlier_records(state: &mut ClusterState) {
     let ClusterState { spec, groups, replicas, .. } = state;
-    for (name, record) in groups.iter_mut().filter(|(_, record)| record.home.is_none()) {
-        record.home = spec.group(name).and_then(GroupSpec::local_database).and_then(|_| writing_node(record));
+    for (name, record) in groups.iter_mut().filter(|(_, record)| record.data_node.is_none()) {
+        record.data_node =
+            spec.group(name).and_then(GroupSpec::local_database).and_then(|_| writing_node(record));
     }
     let tracking = |name: &GroupName| Some(spec.group(name)?.replicated_resource()?.1);
     let orphans = replicas.iter().filter(|(name, _)| tracking(name).is_none());

@@ -33,17 +33,17 @@ fn location_follows_renames_and_moves() {
         ("cache:1", "a: ip=ip:1; b: ip=ip:2 store=cache:2", "b"),
         ("cache:1", "b: ip=ip:2; c: store=cache:2", "c"),
     ] {
-        assert_eq!(with_local_data(resource).edit(after).home(group), Some(1), "{after}");
+        assert_eq!(with_local_data(resource).edit(after).data_node(group), Some(1), "{after}");
     }
     let other_data = "a: ip=ip:1; b: ip=ip:2 db=redis:/y";
-    assert_eq!(with_local_data("redis:/x").edit(other_data).home("b"), Some(2));
+    assert_eq!(with_local_data("redis:/x").edit(other_data).data_node("b"), Some(2));
 }
 
 #[test]
 fn data_added_to_a_running_group_is_on_its_node_despite_an_earlier_move_request() {
     let mut database = Database::new("a: ip=ip:1");
     database.run_on("a", 1).record("a").move_target = Some(NodeId(3));
-    assert_eq!(database.edit("a: ip=ip:1 db=redis:/x").home("a"), Some(1));
+    assert_eq!(database.edit("a: ip=ip:1 db=redis:/x").data_node("a"), Some(1));
     assert_eq!(database.record("a").move_target, None);
     database.record("a").move_target = Some(NodeId(3));
     assert_eq!(
@@ -62,9 +62,9 @@ fn location_outlasts_the_removal_of_its_resource_or_group() {
             if between.starts_with("a:") {
                 database.run_on("a", 3);
             }
-            assert_eq!(database.edit(restored).home(group), Some(1), "{between} -> {restored}");
+            assert_eq!(database.edit(restored).data_node(group), Some(1), "{between} -> {restored}");
             assert!(
-                database.0.removed_data.iter().all(|data| data.home != Some(NodeId(1))),
+                database.0.removed_data.iter().all(|data| data.data_node != Some(NodeId(1))),
                 "it is used again"
             );
         }
@@ -80,8 +80,8 @@ fn edit_that_needs_data_from_two_nodes_is_rejected() {
         assert!(error.contains("that of a/db on n1, that of b/db on n2"), "{error}");
     }
     database.edit("c<b: db=cache:3; d: x<a/db=cache:4");
-    assert_eq!((database.home("c"), database.home("d")), (Some(2), Some(1)));
-    assert_eq!(database.run_on("c", 1).edit("c: db=cache:3 x=cache:4").home("c"), Some(1));
+    assert_eq!((database.data_node("c"), database.data_node("d")), (Some(2), Some(1)));
+    assert_eq!(database.run_on("c", 1).edit("c: db=cache:3 x=cache:4").data_node("c"), Some(1));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn record_is_distrusted_if_the_data_was_used_without_it() {
 #[test]
 fn records_of_protocol_3_under_former_names_are_distrusted() {
     let mut database = Database::new("db: data=pg:/pg; other: data=pg:/other; a: db=redis:/x");
-    database.run_on("a", 2).record("a").home = None;
+    database.run_on("a", 2).record("a").data_node = None;
     let unrelated =
         ReplicaRecord { identity: Some(DataIdentity { id: "8".to_owned(), format: 15 }), ..record(1) };
     database.0.replicas =
@@ -143,5 +143,5 @@ fn records_of_protocol_3_under_former_names_are_distrusted() {
     let distrusted =
         database.0.replicas.iter().filter(|(_, record)| record.is_distrusted && record.epoch > 5);
     assert_eq!(distrusted.map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["db", "main"]);
-    assert_eq!(database.home("a"), Some(2));
+    assert_eq!(database.data_node("a"), Some(2));
 }

@@ -82,7 +82,7 @@ impl Database {
         };
         let record = self.0.groups.entry(name(group)).or_default();
         record.ownerships = [(NodeId(node), copy)].into();
-        record.home = spec.local_database().map(|_| NodeId(node));
+        record.data_node = spec.local_database().map(|_| NodeId(node));
         self
     }
 
@@ -110,7 +110,7 @@ impl Database {
         self.0.groups.entry(name(group)).or_default()
     }
 
-    pub(crate) fn home(&mut self, group: &str) -> Option<u64> {
-        self.record(group).home.map(|node| node.0)
+    pub(crate) fn data_node(&mut self, group: &str) -> Option<u64> {
+        self.record(group).data_node.map(|node| node.0)
     }
 }

@@ -115,7 +115,7 @@ pub fn containers_of_node<'s>(
 fn reference_node<'s>(state: &'s ClusterState, group: &GroupSpec) -> Option<&'s NodeRecord> {
     let record = state.groups.get(&group.name)?;
     let owner = record.ownerships.iter().min_by_key(|(_, copy)| copy.generation).map(|(id, _)| *id);
-    state.nodes.get(&owner.or(record.home)?)
+    state.nodes.get(&owner.or(record.data_node)?)
 }
 
 /// Returns `None` if the node has the right image, or has not reported yet.

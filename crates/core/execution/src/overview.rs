@@ -61,10 +61,10 @@ pub fn group_views(
 /// The node whose local disk holds the data of a group's database or container, if there is one.
 pub fn data_node(state: &ClusterState, spec: &GroupSpec, record: &GroupRecord) -> Option<NodeName> {
     let database = spec.local_database()?;
-    let home = record.home.or_else(|| record.ownerships.keys().next().copied())?;
+    let data_node = record.data_node.or_else(|| record.ownerships.keys().next().copied())?;
     // A machine that has rejoined under the same name still has the data.
-    let former = state.evicted.get(&home).map(|evicted| evicted.name.clone());
-    former.or_else(|| node_name(state, home)).filter(|_| is_data_local(state, database, home))
+    let former = state.evicted.get(&data_node).map(|evicted| evicted.name.clone());
+    former.or_else(|| node_name(state, data_node)).filter(|_| is_data_local(state, database, data_node))
 }
 
 /// Whether the data of a group's [local database](GroupSpec::local_database) is on a local disk of `node`. Before

@@ -127,9 +127,9 @@ impl Request {
     /// A warning if the request moves a group away from its local data.
     pub fn describe_data_left_behind(&self, view: &View) -> Option<String> {
         let Self::Move(group, to) = self else { return None };
-        let home = view.groups.get(group)?.data_on.as_ref().filter(|home| *home != to)?;
+        let data_node = view.groups.get(group)?.data_on.as_ref().filter(|data_node| *data_node != to)?;
         Some(format!(
-            "the data of group {group} stays on the local disk of {home}; {to} has outdated data or none"
+            "the data of group {group} stays on the local disk of {data_node}; {to} has outdated data or none"
         ))
     }
 }

@@ -64,8 +64,8 @@ impl Database {
         assert!(self.apply(Command::SetGroup { group: group.parse().unwrap(), change }));
     }
 
-    fn home(&self, group: &str) -> Option<NodeId> {
-        self.state.groups[&group.parse().unwrap()].home
+    fn data_node(&self, group: &str) -> Option<NodeId> {
+        self.state.groups[&group.parse().unwrap()].data_node
     }
 }
 
@@ -73,9 +73,9 @@ impl Database {
 fn upgrade_records_data_that_was_added_to_a_running_group() {
     let mut database = Database::new();
     database.configure("a");
-    assert_eq!(database.home("a"), None, "a member of version 0.3.0 computes this state");
+    assert_eq!(database.data_node("a"), None, "a member of version 0.3.0 computes this state");
     database.upgrade();
-    assert_eq!(database.home("a"), Some(NodeId(1)));
+    assert_eq!(database.data_node("a"), Some(NodeId(1)));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn assignment_away_from_the_data_needs_a_move_request() {
     assert!(!database.assign("b", 2), "it was planned before the edit");
     database.request_move("b", "n2");
     assert!(database.assign("b", 2));
-    assert_eq!(database.home("b"), Some(NodeId(2)));
+    assert_eq!(database.data_node("b"), Some(NodeId(2)));
 }
 
 #[test]
@@ -97,9 +97,9 @@ fn move_to_the_current_owner_leaves_the_data_behind() {
     assert!(database.assign("b", 2));
     database.configure("a");
     database.configure("b");
-    assert_eq!(database.home("b"), Some(NodeId(1)));
+    assert_eq!(database.data_node("b"), Some(NodeId(1)));
     database.request_move("b", "n2");
-    assert_eq!(database.home("b"), Some(NodeId(2)));
+    assert_eq!(database.data_node("b"), Some(NodeId(2)));
 }
 
 #[test]

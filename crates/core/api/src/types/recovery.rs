@@ -78,9 +78,9 @@ fn restore_remarks(backup: &Backup) -> Vec<String> {
         )
     });
     let local = state.groups.iter().filter_map(|(name, group)| {
-        let home = group.home?;
-        let former = || state.evicted.get(&home).map(|evicted| &evicted.name);
-        let node = state.nodes.get(&home).map(|node| &node.name).or_else(former)?;
+        let data_node = group.data_node?;
+        let former = || state.evicted.get(&data_node).map(|evicted| &evicted.name);
+        let node = state.nodes.get(&data_node).map(|node| &node.name).or_else(former)?;
         Some(format!(
             "group {name} expects its data on {node}: put it there before you confirm the old nodes"
         ))

@@ -133,7 +133,8 @@ fn read_resource(
         parameters: parameters.iter().flatten().map(|(key, at)| (key.clone(), at.value.clone())).collect(),
         kind,
     });
-    if let Some(spec) = spec.as_mut().filter(|spec| exclusive.is_none() && spec.is_harmless_twice()) {
+    if let Some(spec) = spec.as_mut().filter(|spec| exclusive.is_none() && spec.allows_concurrent_instances())
+    {
         spec.exclusive = Exclusive::None;
     }
     warn_of_unsafe_gate(section, spec.as_ref(), findings);

@@ -29,13 +29,13 @@ pub fn describe_moves_to_data(next: &ClusterState) -> Vec<String> {
     let moves = next.spec.groups.iter().filter_map(|group| {
         let record = next.groups.get(&group.name).filter(|record| record.move_target.is_none())?;
         let (owner, copy) = record.ownerships.iter().find(|(_, copy)| copy.stage == OwnershipStage::Held)?;
-        let home =
-            data_node(next, group, record).filter(|home| node_name(next, *owner).as_ref() != Some(home))?;
+        let data_on = data_node(next, group, record)
+            .filter(|data_on| node_name(next, *owner).as_ref() != Some(data_on))?;
         let running =
             group.resources.iter().filter(|spec| copy.needs.iter().any(|need| need.resource == spec.name));
         Some(running.map(move |spec| {
             format!(
-                "{}/{} is restarted: its group moves to {home}, which has the data",
+                "{}/{} is restarted: its group moves to {data_on}, which has the data",
                 group.name, spec.name
             )
         }))

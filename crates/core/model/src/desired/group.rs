@@ -129,7 +129,7 @@ pub struct ResourcePolicy {
     pub unordered: bool,
     /// The configuration omits `exclusive`, and the type defaults to [`Exclusive::Process`]. A gate on the resource's
     /// processes is sufficient if the node shares no storage with other machines. Since protocol 2. Since protocol 4,
-    /// such a resource has [`Exclusive::None`] if it [is harmless twice](ResourceSpec::is_harmless_twice).
+    /// such a resource has [`Exclusive::None`] if it [allows concurrent instances](ResourceSpec::allows_concurrent_instances).
     #[serde(skip_serializing_if = "is_default")]
     pub default_exclusive: bool,
     /// The resource supports live migration to another node.

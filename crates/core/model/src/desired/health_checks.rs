@@ -6,7 +6,7 @@ use crate::catalogue::{GateScope, Layer};
 impl ResourceSpec {
     /// Whether a former owner can do no harm with the resource: a TCP or HTTP check only reads, and a DNS update applies
     /// only to the records that its sender has seen. A command can do anything.
-    pub fn is_harmless_twice(&self) -> bool {
+    pub fn allows_concurrent_instances(&self) -> bool {
         self.kind.facts().is_passive && !self.parameters.contains_key("command")
     }
 

@@ -74,8 +74,8 @@ pub struct RemovedData {
     /// The resource that last used the data.
     pub spec: ResourceSpec,
     /// The node whose local disk holds the data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub home: Option<NodeId>,
+    #[serde(rename = "home", default, skip_serializing_if = "Option::is_none")]
+    pub data_node: Option<NodeId>,
     /// The record of the data's replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<ReplicaRecord>,

@@ -44,8 +44,8 @@ pub struct GroupRecord {
     pub replacements: BTreeMap<ResourceName, Revision>,
     /// The node whose local disk holds the data of the group's databases (since protocol 2), or else the last owner of
     /// its container. It differs from the owner if an edit has brought data from another node into the group.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub home: Option<NodeId>,
+    #[serde(rename = "home", skip_serializing_if = "Option::is_none")]
+    pub data_node: Option<NodeId>,
     /// The instances that keep running while the daemon of their node restarts. Since protocol 3.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub restart_grace: BTreeMap<NodeId, RestartGrace>,

@@ -24,10 +24,10 @@ impl Samples for RemovedData {
     fn samples() -> Vec<Self> {
         let spec = json!({"name": "data", "type": "ocf:heartbeat:redis", "exclusive": "process"});
         let (group, spec) = ("cache".parse().unwrap(), serde_json::from_value(spec).unwrap());
-        let local = Self { group, spec, home: Some(NodeId(1)), replicas: None };
+        let local = Self { group, spec, data_node: Some(NodeId(1)), replicas: None };
         vec![
             local.clone(),
-            Self { home: None, replicas: ReplicaRecord::samples().into_iter().nth(1), ..local },
+            Self { data_node: None, replicas: ReplicaRecord::samples().into_iter().nth(1), ..local },
         ]
     }
 }

@@ -31,7 +31,7 @@ impl Samples for GroupRecord {
             failures: FailureRecord::samples(),
             failovers: vec![at()],
             former: vec![FormerResource::samples().remove(0)],
-            home: Some(NodeId(1)),
+            data_node: Some(NodeId(1)),
             ..Self::default()
         };
         let restart_grace = [(NodeId(2), RestartGrace::samples().remove(0))].into();

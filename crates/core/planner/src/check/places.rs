@@ -93,7 +93,7 @@ fn check_eligibility(
     if !group.possible_owners.is_empty() && !group.possible_owners.contains(&node.name) {
         violation("is not a possible owner".to_owned());
     }
-    if known.data_on.as_ref().is_some_and(|home| *home != node.name)
+    if known.data_on.as_ref().is_some_and(|data_node| *data_node != node.name)
         && known.move_target.as_ref() != Some(&node.name)
     {
         violation("does not have the group's data".to_owned());
@@ -166,10 +166,9 @@ fn has_ready_node(spec: &ClusterSpec, view: &View, group: &GroupSpec) -> bool {
     let known = group_view(view, &group.name);
     view.nodes.iter().any(|node| {
         let possible = (group.possible_owners.is_empty() || group.possible_owners.contains(&node.name))
-            && known
-                .data_on
-                .as_ref()
-                .is_none_or(|home| *home == node.name || known.move_target.as_ref() == Some(&node.name));
+            && known.data_on.as_ref().is_none_or(|data_node| {
+                *data_node == node.name || known.move_target.as_ref() == Some(&node.name)
+            });
         let ruled_out = group.policy.rules.iter().any(|rule| {
             let matches = rule_matches(spec, view, node, rule);
             !rule.primary

@@ -63,8 +63,8 @@ pub(crate) fn static_exclusion(
     if !is_here && problem.pending_check(group, node, false).is_some() {
         return Some(Exclusion::PendingCheck);
     }
-    let is_home = group.view.data_on.as_ref().is_none_or(|home| home == member.name);
-    if !is_home && group.move_target != Some(node) {
+    let has_data = group.view.data_on.as_ref().is_none_or(|data_node| data_node == member.name);
+    if !has_data && group.move_target != Some(node) {
         return Some(Exclusion::DataElsewhere);
     }
     if let Some(by) = member.drained_by {

@@ -156,7 +156,7 @@ pub(super) fn move_without_data_hint(problem: &Problem<'_>, ix: GroupIx) -> Stri
 }
 
 fn data_node_name<'p>(problem: &'p Problem<'_>, ix: GroupIx) -> &'p str {
-    problem.groups[ix].view.data_on.as_ref().map_or("another node", |home| home.as_str())
+    problem.groups[ix].view.data_on.as_ref().map_or("another node", |data_node| data_node.as_str())
 }
 
 fn describe_insufficient_capacity(problem: &Problem<'_>, exclusion: &Exclusion) -> String {

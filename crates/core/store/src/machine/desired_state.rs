@@ -126,7 +126,7 @@ pub(super) fn set_group(
             // No assignment follows if the target already owns the group, whose data an edit has brought from elsewhere.
             let is_held = |own: &model::stored::OwnershipRecord| own.stage == OwnershipStage::Held;
             let owner = to.filter(|to| record.ownerships.get(to).is_some_and(is_held));
-            record.home = owner.filter(|_| has_local_data).or(record.home);
+            record.data_node = owner.filter(|_| has_local_data).or(record.data_node);
             if to.is_some() {
                 migration::clear_failure(record);
             }

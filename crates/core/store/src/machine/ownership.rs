@@ -82,7 +82,7 @@ fn check_data_location(
     record: &GroupRecord,
     node: NodeId,
 ) -> Result<(), String> {
-    let Some(data_node) = record.home else { return Ok(()) };
+    let Some(data_node) = record.data_node else { return Ok(()) };
     let is_bound_to_data = state.supports_protocol(4) && spec.local_database().is_some();
     let is_move_target = record.move_target == Some(node);
     let has_data = continuity::is_same_machine(state, data_node, node);
@@ -144,7 +144,7 @@ fn assign(state: &mut ClusterState, ctx: &CommandContext, new: &NewOwner) -> Opt
     record.failed_migration = None;
     record.ownerships.insert(*node, copy);
     restart_grace::remove_stale(record);
-    record.home = (keeps_data || has_container).then_some(*node);
+    record.data_node = (keeps_data || has_container).then_some(*node);
     if *failover {
         record.failovers.push(ctx.at);
         let surplus = record.failovers.len().saturating_sub(FAILOVERS_MAX);

@@ -87,12 +87,12 @@ pub async fn run(node_fencing: Arc<NodeFencing>) {
 }
 
 /// The state that the operations of one attempt share with the driver.
-struct Attempt {
+struct FenceAttempt {
     cause: Cause,
     is_cancelled: AtomicBool,
 }
 
-impl Attempt {
+impl FenceAttempt {
     fn is_wanted(&self) -> bool {
         !self.is_cancelled.load(Ordering::Relaxed)
     }
@@ -105,7 +105,7 @@ struct FencingDriver {
     /// The nodes that are powered off and not yet powered on again.
     powered_off: BTreeMap<NodeId, PoweredOff>,
     /// The latest attempt for each node.
-    attempts: BTreeMap<NodeId, Arc<Attempt>>,
+    attempts: BTreeMap<NodeId, Arc<FenceAttempt>>,
     /// The membership to which the state machine belongs, and the state that is saved for the next daemon.
     saved: Option<((ClusterId, NodeId), ColdStart)>,
     /// Whether a node needed fencing at the last poll.
@@ -146,7 +146,8 @@ impl FencingDriver {
 
     fn start_operation(&mut self, id: NodeId, operation: Operation) {
         if let Operation::CheckPurpose(cause) = &operation {
-            self.attempts.insert(id, Arc::new(Attempt { cause: cause.clone(), is_cancelled: false.into() }));
+            self.attempts
+                .insert(id, Arc::new(FenceAttempt { cause: cause.clone(), is_cancelled: false.into() }));
         }
         let (node_fencing, attempt) = (self.node_fencing.clone(), self.attempts.get(&id).cloned());
         let is_power_on = matches!(operation, Operation::PowerOn(_));
@@ -222,7 +223,7 @@ fn fence_targets(node_fencing: &NodeFencing, state: &ClusterState) -> BTreeMap<N
 async fn run_operation(
     node_fencing: &Arc<NodeFencing>,
     id: NodeId,
-    attempt: &Attempt,
+    attempt: &FenceAttempt,
     operation: Operation,
     powered_off: Option<PoweredOff>,
 ) -> (Outcome, Option<PoweredOff>) {
@@ -249,7 +250,7 @@ async fn fence_while_needed(
     node_fencing: &Arc<NodeFencing>,
     id: NodeId,
     name: NodeName,
-    attempt: &Attempt,
+    attempt: &FenceAttempt,
     path: &AbsolutePath,
 ) -> (Outcome, Option<PoweredOff>) {
     let node = &node_fencing.node;

@@ -144,8 +144,8 @@ fn group_status(
     let owner = record.ownerships.iter().min_by_key(|(id, _)| is_migration_target(record, **id));
     let bound = owner
         .map(|(id, copy)| takeover_wait::bound_for_profile(state, state.spec.profile, &spec.name, *id, copy));
-    let home = execution::overview::data_node(state, spec, record);
-    let wait = owner.filter(|_| home.is_none());
+    let data_node = execution::overview::data_node(state, spec, record);
+    let wait = owner.filter(|_| data_node.is_none());
     let wait = wait.and_then(|(id, copy)| {
         protection::wait_ms(takeover_wait::compute_takeover_wait(state, &spec.name, *id, copy))
     });
@@ -160,8 +160,8 @@ fn group_status(
         reason: known.reason(spec),
         protected_by: bound.as_ref().map(protected_by),
         takeover_bound_ms: wait,
-        takeover: bound.zip(owner).map(|(bound, (id, _))| match &home {
-            Some(home) => local_data_explanation(spec, home),
+        takeover: bound.zip(owner).map(|(bound, (id, _))| match &data_node {
+            Some(data_node) => local_data_explanation(spec, data_node),
             None => explain_takeover(known, &bound, *id),
         }),
         if_lost: forecast.and_then(|forecast| to_api::expected_takeover(&spec.name, forecast)),
@@ -202,9 +202,9 @@ fn primary_names(known: &GroupInputs<'_>, spec: &GroupSpec) -> Option<Vec<String
 }
 
 /// Explains why a group is not taken over when only one node has its data.
-fn local_data_explanation(spec: &GroupSpec, home: &model::NodeName) -> String {
+fn local_data_explanation(spec: &GroupSpec, data_node: &model::NodeName) -> String {
     format!(
-        "no automatic takeover: the data is on a local disk of {home}\n  `steadfast group move {} --to NODE` starts \
+        "no automatic takeover: the data is on a local disk of {data_node}\n  `steadfast group move {} --to NODE` starts \
          the group with the data on that node\n  automatic takeover is possible with {}",
         spec.name,
         execution::overview::local_data_remedy(spec)

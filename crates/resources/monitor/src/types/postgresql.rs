@@ -21,7 +21,6 @@ mod access;
 mod archive;
 mod archive_check;
 mod archive_files;
-mod attempt;
 mod attributes;
 mod certificate;
 mod checkpoints;
@@ -42,6 +41,7 @@ mod linked_dirs;
 mod logical_slots;
 mod minimums;
 mod names;
+mod operation;
 mod physical_slots;
 mod pid_file;
 mod preflight;
@@ -74,11 +74,11 @@ use super::params;
 use super::process::{Children, Program};
 use super::record_channel::RecordChannel;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
-use attempt::{Attempt, failed};
 use driver::{Driver, Watches};
 use host::Host;
 use model::catalogue::POSTGRESQL;
 use nonpoison::Mutex;
+use operation::{OperationResult, failed};
 use resource_api::replication::{Peer, ReplicationView};
 use resource_api::{CallVerdict, Instance, Outcome, ResourceId, Role, TypeDescription, Verb};
 use role_file::RoleFile;
@@ -146,7 +146,7 @@ struct Database {
 }
 
 impl Database {
-    async fn handle_request(&self, request: Request) -> Attempt<Outcome> {
+    async fn handle_request(&self, request: Request) -> OperationResult<Outcome> {
         match request.verb {
             Verb::Validate if request.arguments.contains_key(Verb::CANDIDATE_ARGUMENT) => {
                 preflight::check_candidate(&self.spec, &Host::resolve(&self.spec, &self.context).await?)
@@ -175,14 +175,14 @@ impl Database {
         Ok(Outcome::done())
     }
 
-    async fn validate_node(&self) -> Attempt<Host> {
+    async fn validate_node(&self) -> OperationResult<Host> {
         let host = Host::resolve(&self.spec, &self.context).await?;
         preflight::check_node(&self.spec, &host, &self.program).await?;
         Ok(host)
     }
 
     /// The instance in `slot`, with the current parameters. It is created on first use, also after a monitor restart.
-    async fn supervised<'s>(&self, slot: &'s mut Option<Driver>) -> Attempt<&'s mut Driver> {
+    async fn supervised<'s>(&self, slot: &'s mut Option<Driver>) -> OperationResult<&'s mut Driver> {
         if self.role.read()?.is_none() {
             return Err(Outcome::not_running());
         }

@@ -112,10 +112,10 @@ pub(super) fn move_destination(
     let known = view.groups.get(group);
     let database = spec.group(group).and_then(model::desired::GroupSpec::local_database);
     if database.is_some_and(model::desired::ResourceSpec::is_container)
-        && let Some(home) = known.and_then(|known| known.data_on.as_ref())
+        && let Some(data_node) = known.and_then(|known| known.data_on.as_ref())
     {
         let text = format!(
-            "group {group} was not moved: its volumes are on the local disk of {home}, and would stay there"
+            "group {group} was not moved: its volumes are on the local disk of {data_node}, and would stay there"
         );
         return Err(conflict(text).next(format!("steadfast group move {group} --to NODE")));
     }

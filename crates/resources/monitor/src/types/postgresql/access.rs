@@ -1,10 +1,10 @@
 //! The access files that the server reads: the cluster's records, then the parameter `pg_hba`, then the administrator's.
 
-use super::attempt::{Attempt, failed};
 use super::files::{read_config_file, setting_name};
 use super::generated::{read_file, update_file};
 use super::host::{Host, TOOL_TIMEOUT, run_tool};
 use super::names::REPLICATION_ROLE;
+use super::operation::{OperationResult, failed};
 use super::spec::Spec;
 use super::user_config::UserConfig;
 use process::Job;
@@ -15,7 +15,7 @@ pub(super) const HBA_FILE: &str = "pg_hba.conf";
 const IDENT_FILE: &str = "pg_ident.conf";
 
 /// Finds the files that `hba_file` and `ident_file` name in the administrator's configuration, unless they are known.
-pub(super) async fn locate_access_files(host: &mut Host) -> Attempt<()> {
+pub(super) async fn locate_access_files(host: &mut Host) -> OperationResult<()> {
     if host.access_files.is_none() {
         let main = host.config_dir().join("postgresql.conf");
         let text = host.with_data_dir(move |_| read_config_file(&main)).await?;
@@ -29,7 +29,12 @@ pub(super) async fn locate_access_files(host: &mut Host) -> Attempt<()> {
 }
 
 /// A path that does not exist is ignored: the configuration of a clone may name the data directory of its origin.
-async fn locate_file(host: &Host, main_text: &str, setting: &str, default_name: &str) -> Attempt<PathBuf> {
+async fn locate_file(
+    host: &Host,
+    main_text: &str,
+    setting: &str,
+    default_name: &str,
+) -> OperationResult<PathBuf> {
     let default = host.config_dir().join(default_name);
     if !main_text.lines().map(setting_name).any(|name| name == setting || name.starts_with("include")) {
         return Ok(default);
@@ -80,10 +85,10 @@ fn resolve_includes(text: &str, dir: &Path) -> String {
 }
 
 /// Reads the administrator's `pg_hba.conf` and `pg_ident.conf` as the server's user. A missing file has no records.
-pub(super) async fn read_access_files(host: &Host) -> Attempt<[String; 2]> {
+pub(super) async fn read_access_files(host: &Host) -> OperationResult<[String; 2]> {
     let defaults = || [HBA_FILE, IDENT_FILE].map(|name| host.config_dir().join(name));
     let (paths, user) = (host.access_files.clone().unwrap_or_else(defaults), host.account.name.clone());
-    let read = move |path: PathBuf| -> Attempt<String> {
+    let read = move |path: PathBuf| -> OperationResult<String> {
         let text = read_config_file(&path).map_err(|error| {
             let remedy = match error.kind() {
                 io::ErrorKind::PermissionDenied => {
@@ -100,7 +105,7 @@ pub(super) async fn read_access_files(host: &Host) -> Attempt<[String; 2]> {
 }
 
 /// Writes `pg_hba.conf` and `pg_ident.conf`, and returns whether either has changed.
-pub(super) async fn write_access_files(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<bool> {
+pub(super) async fn write_access_files(spec: &Spec, host: &Host, user: &UserConfig) -> OperationResult<bool> {
     let [base_hba, base_ident] = read_access_files(host).await?;
     let (name, records) = (&spec.user, user.access_rules().collect::<Vec<_>>().join("\n"));
     let hba = format!(

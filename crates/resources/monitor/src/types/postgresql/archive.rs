@@ -5,10 +5,10 @@
 
 use super::archive_check::Archive;
 use super::archive_files::{self, Progress, common_offset, format_position, parse_position};
-use super::attempt::{Attempt, failed};
 use super::connection::Row;
 use super::control_data::ControlData;
 use super::host::Host;
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 
 use model::NodeId;
@@ -67,10 +67,10 @@ pub(super) struct ArchiveState {
     /// No WAL before this offset is needed for the archive. Zero until that is known.
     pub(super) needed_from: u64,
     /// At most one task, which reads the archive. It is aborted with this state.
-    check: JoinSet<Attempt<()>>,
+    check: JoinSet<OperationResult<()>>,
     checked_at: Option<Instant>,
     /// The result of the last check of the history files.
-    history: Option<Attempt<()>>,
+    history: Option<OperationResult<()>>,
     /// The offset of the first segment that waits, and since when it has been the first.
     waiting: Option<(u64, Instant)>,
     problem_since: Option<Instant>,
@@ -88,7 +88,7 @@ fn announced_offset(server: &Server, view: &ReplicationView, lineage: &Lineage) 
 }
 
 /// On a streaming replica: records the primary's progress. Returns the offset from which WAL must be kept.
-pub(super) async fn follow_archive(server: &mut Server, view: &ReplicationView) -> Attempt<u64> {
+pub(super) async fn follow_archive(server: &mut Server, view: &ReplicationView) -> OperationResult<u64> {
     let settings = Settings::from_row(&server.poll_row(SETTINGS_QUERY).await?);
     if !settings.is_primary_only {
         return server.host.with_data_dir(Progress::remove).await.map(|()| u64::MAX);
@@ -134,7 +134,7 @@ pub(super) async fn maintain_archive(
     view: &ReplicationView,
     lineage: &Lineage,
     flushed: u64,
-) -> Attempt<()> {
+) -> OperationResult<()> {
     let settings = Settings::from_row(&server.poll_row(SETTINGS_QUERY).await?);
     let (me, own_lineage, segment_bytes) = (view.me, lineage.clone(), settings.segment_bytes);
     let (announced, is_shared) = (announced_offset(server, view, lineage), settings.is_primary_only);
@@ -227,7 +227,7 @@ async fn find_archive_problem(
     settings: &Settings,
     waiting: Option<u64>,
     flushed: u64,
-) -> Attempt<Option<String>> {
+) -> OperationResult<Option<String>> {
     let gap_file = archive_files::gap_file(&server.host.data_dir);
     let (path, failed_file) = (gap_file.clone(), settings.failed_file.clone());
     let inspect = move |dir: &Path| {

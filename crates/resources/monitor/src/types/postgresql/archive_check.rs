@@ -4,8 +4,8 @@
 //! first that is missing. The archive therefore needs a file for every skipped timeline (see `timelines`).
 
 use super::archive_files;
-use super::attempt::{Attempt, failed};
 use super::host::{Host, run_tool};
+use super::operation::{OperationResult, failed};
 use super::timelines::{self, history_name};
 use model::stored::Lineage;
 use std::fs;
@@ -31,7 +31,7 @@ pub(super) struct Archive {
 
 impl Archive {
     /// Returns whether the archived file equals the one in `pg_wal`, or `None` if the command does not deliver it.
-    async fn compare(&self, name: &str) -> Attempt<Option<bool>> {
+    async fn compare(&self, name: &str) -> OperationResult<Option<bool>> {
         let job = self.host.shell_job(&expand_command(&self.restore_command, name));
         let is_delivered = match run_tool(&job, FETCH_TIMEOUT).await {
             Err(error) if !error.text.starts_with("sh failed") => {
@@ -51,7 +51,7 @@ impl Archive {
     }
 
     /// Lets the archiver skip a file that it fails on because a former primary has archived it.
-    pub(super) async fn skip_if_archived(&self, name: String) -> Attempt<()> {
+    pub(super) async fn skip_if_archived(&self, name: String) -> OperationResult<()> {
         match self.compare(&name).await? {
             Some(is_equal) if is_equal || name.ends_with(".history") => {
                 self.host.with_data_dir(move |dir| archive_files::mark_done(dir, &name)).await
@@ -61,7 +61,7 @@ impl Archive {
     }
 
     /// A command that fails for a file may not have reached the archive. It must deliver the current history file.
-    async fn prove_access(&self, timeline: u64) -> Attempt<()> {
+    async fn prove_access(&self, timeline: u64) -> OperationResult<()> {
         let name = history_name(timeline);
         if self.compare(&name).await? == Some(true) {
             return Ok(());
@@ -81,7 +81,7 @@ impl Archive {
 
     /// Succeeds if the archive has every history file between the oldest ancestor and the current timeline. Otherwise
     /// makes the server archive the missing ones.
-    pub(super) async fn complete_history(&self, lineage: &Lineage) -> Attempt<()> {
+    pub(super) async fn complete_history(&self, lineage: &Lineage) -> OperationResult<()> {
         let current = lineage.timeline;
         let earlier = lineage.forks.first().map_or(current, |oldest| oldest.timeline + 1)..current;
         let is_skipped = |timeline: &u64| lineage.forks.iter().all(|fork| fork.timeline != *timeline);

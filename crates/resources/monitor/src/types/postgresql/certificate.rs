@@ -1,15 +1,15 @@
 //! The self-signed certificate of a server that has none of its own.
 
-use super::attempt::{Attempt, failed};
 use super::generated::{self, quote_path};
 use super::host::{Host, TOOL_TIMEOUT, run_tool};
+use super::operation::{OperationResult, failed};
 use process::Job;
 
 /// The file with the certificate and its key.
 const PEM_FILE: &str = "server.pem";
 
 /// The settings that turn TLS on, unless the server lacks it or has a certificate in its default location.
-pub(super) async fn default_settings(host: &Host) -> Attempt<String> {
+pub(super) async fn default_settings(host: &Host) -> OperationResult<String> {
     if host.with_data_dir(|dir| dir.join("server.crt").try_exists()).await? {
         return Ok(String::new());
     }

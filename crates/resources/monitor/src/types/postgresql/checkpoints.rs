@@ -1,7 +1,7 @@
 //! The checkpoints that the cluster requests of a primary, and the WAL that it keeps from the last one.
 
-use super::attempt::Attempt;
 use super::connection::Connection;
+use super::operation::OperationResult;
 use super::server::Server;
 use super::slots::retain_wal_from;
 use tokio::task::JoinHandle;
@@ -52,7 +52,7 @@ impl Checkpoints {
         timeline: u64,
         offsets: WalOffsets,
         is_rejoining: bool,
-    ) -> Attempt<()> {
+    ) -> OperationResult<()> {
         let sql = "SELECT timeline_id, checkpoint_lsn - '0/0', redo_lsn - '0/0' FROM pg_control_checkpoint()";
         let checkpoint = server.poll_row(sql).await?;
         let redo = checkpoint.number_at(2).unwrap_or(0);

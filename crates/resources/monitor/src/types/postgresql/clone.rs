@@ -1,9 +1,9 @@
 //! Fills an empty data directory: from a backup with `clone_command`, or else from the primary.
 
-use super::attempt::{Attempt, failed};
 use super::control_data::ControlData;
 use super::copy::Transfer;
 use super::data_dir::{self, Marker};
+use super::operation::{OperationResult, failed};
 use super::remote::{ask_primary, query_primary, tool_connection};
 use super::server::Server;
 use super::{linked_dirs, names, preflight};
@@ -45,7 +45,7 @@ pub(super) async fn clone_primary(
     view: &ReplicationView,
     mut copy: Transfer<'_>,
     may_use_backup: bool,
-) -> Attempt<Effect> {
+) -> OperationResult<Effect> {
     server.resolve_host().await?;
     server.host.with_data_dir(data_dir::discard_staging).await?;
     preflight::check_node(&server.spec, &server.host, &server.program).await?;
@@ -80,7 +80,7 @@ fn log_warning(server: &Server, warning: String) -> String {
 }
 
 /// Checks the directories of the primary's tablespaces on this node, and returns them.
-async fn prepare_tablespaces(server: &Server, view: &ReplicationView) -> Attempt<Vec<PathBuf>> {
+async fn prepare_tablespaces(server: &Server, view: &ReplicationView) -> OperationResult<Vec<PathBuf>> {
     // An outside primary may allow no queries. The clone then shows what is wrong.
     let locations = query_primary(server, view, LOCATIONS_QUERY).await.unwrap_or_default();
     let locations: Vec<PathBuf> = locations.split_terminator('\t').map(PathBuf::from).collect();
@@ -96,7 +96,7 @@ async fn check_space(
     server: &Server,
     view: &ReplicationView,
     locations: &[PathBuf],
-) -> Attempt<Option<String>> {
+) -> OperationResult<Option<String>> {
     let sizes = query_primary(server, view, SIZES_QUERY).await;
     let warning = sizes.as_ref().err().map(|error| {
             log_warning(server, format!(
@@ -118,7 +118,7 @@ async fn restore_backup(
     view: &ReplicationView,
     copy: &mut Transfer<'_>,
     command: &str,
-) -> Attempt<()> {
+) -> OperationResult<()> {
     let mut staging = server.host.clone();
     staging.data_dir = data_dir::staging_dir(&server.host.data_dir);
     staging.with_data_dir(|dir| fs::DirBuilder::new().mode(0o700).create(dir)).await?;
@@ -146,7 +146,7 @@ async fn copy_primary(
     view: &ReplicationView,
     copy: &mut Transfer<'_>,
     tablespaces: Vec<PathBuf>,
-) -> Attempt<()> {
+) -> OperationResult<()> {
     server.host.with_data_dir(data_dir::discard_staging).await?;
     let mut job = server.host.tool_job("pg_basebackup").arg("-d").arg(tool_connection(server, view)?);
     job = job.arg("-D").arg(data_dir::staging_dir(&server.host.data_dir));

@@ -1,11 +1,11 @@
 //! Configures the replicas that a primary's commits wait for, and observes whether they do (rules 2 to 5).
 
-use super::attempt::{Attempt, failed};
 use super::config::{self, BLOCKED_NAME, RoleSettings};
 use super::connection::{Connection, Row};
 use super::data_dir::PROTECTED_SETTINGS;
 use super::logical_slots::subscriber_wait;
 use super::names::{REPLICATION_ROLE, standby_name};
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 use model::NodeId;
 use resource_api::replication::ReplicationView;
@@ -72,7 +72,7 @@ impl Status {
     }
 }
 
-pub(super) async fn read_status(server: &mut Server, view: &ReplicationView) -> Attempt<Status> {
+pub(super) async fn read_status(server: &mut Server, view: &ReplicationView) -> OperationResult<Status> {
     let sql = format!(
         "SELECT pg_current_wal_flush_lsn() - '0/0', pg_current_wal_insert_lsn() - '0/0', \
              current_setting('synchronous_standby_names'); \
@@ -95,7 +95,7 @@ pub(super) async fn read_status(server: &mut Server, view: &ReplicationView) -> 
     })
 }
 
-pub(super) fn await_replicas(server: &Server, epoch: u64, order: &[NodeId]) -> Attempt<()> {
+pub(super) fn await_replicas(server: &Server, epoch: u64, order: &[NodeId]) -> OperationResult<()> {
     let standby_names = render_standby_names(order, epoch, server.spec.is_strict);
     RoleSettings { standby_names, others: subscriber_wait(server, Some(order)), ..RoleSettings::default() }
         .write(&server.host)?;
@@ -105,7 +105,7 @@ pub(super) fn await_replicas(server: &Server, epoch: u64, order: &[NodeId]) -> A
 
 /// Whether commits wait at all, which they do only once the checkpointer has applied the setting. The proof is a session
 /// that is seen waiting.
-pub(super) async fn do_commits_wait(server: &mut Server) -> Attempt<bool> {
+pub(super) async fn do_commits_wait(server: &mut Server) -> OperationResult<bool> {
     let (socket, user) = (server.socket_path(), server.spec.user.clone());
     let commit = "BEGIN; SET LOCAL synchronous_commit = on; SELECT pg_logical_emit_message(true, 'steadfast', ''); COMMIT;";
     let probe = async {
@@ -124,7 +124,7 @@ pub(super) async fn do_commits_wait(server: &mut Server) -> Attempt<bool> {
 }
 
 /// Undoes `ALTER SYSTEM` for the replication settings. Sets `was_overridden` first, because the call may be cancelled.
-pub(super) async fn reset_overrides(server: &mut Server, was_overridden: &mut bool) -> Attempt<()> {
+pub(super) async fn reset_overrides(server: &mut Server, was_overridden: &mut bool) -> OperationResult<()> {
     let sql = "SELECT lower(name) FROM pg_file_settings WHERE sourcefile LIKE '%/postgresql.auto.conf'";
     let rows = server.poll_rows(sql).await?;
     for name in PROTECTED_SETTINGS.into_iter().filter(|name| rows.iter().any(|row| row.text_at(0) == *name)) {

@@ -5,12 +5,12 @@
 //! command line.
 
 use super::access::write_access_files;
-use super::attempt::{Attempt, failed};
 use super::certificate;
 use super::files::read_config_file;
 use super::generated::{quote_option, quote_path, update_file, write_file};
 use super::host::Host;
 use super::names::REPLICATION_ROLE;
+use super::operation::{OperationResult, failed};
 use super::spec::Spec;
 use super::user_config::{UserConfig, quote_value};
 use resource_api::replication::{Peer, ReplicationView};
@@ -47,7 +47,7 @@ pub(super) fn connection_string(host: &Host, source: &Peer, port: u16, name: &st
 }
 
 /// Creates the directories and the password file.
-pub(super) fn create_files_dir(host: &Host, view: &ReplicationView) -> Attempt<()> {
+pub(super) fn create_files_dir(host: &Host, view: &ReplicationView) -> OperationResult<()> {
     let sockets = host.files_dir.join("socket");
     let create = || {
         fs::create_dir_all(&sockets)?;
@@ -79,7 +79,7 @@ pub(super) struct RoleSettings {
 
 impl RoleSettings {
     /// Returns whether the file has changed.
-    pub(super) fn write(self, host: &Host) -> Attempt<bool> {
+    pub(super) fn write(self, host: &Host) -> OperationResult<bool> {
         let common = [
             ("synchronous_standby_names", self.standby_names),
             ("primary_conninfo", self.connection),
@@ -93,7 +93,7 @@ impl RoleSettings {
 }
 
 /// The value of `synchronous_standby_names` in the file.
-pub(super) fn read_standby_names(host: &Host) -> Attempt<Option<String>> {
+pub(super) fn read_standby_names(host: &Host) -> OperationResult<Option<String>> {
     let text = read_config_file(&host.files_dir.join("replication.conf"))
         .map_err(|error| failed(error.to_string()))?;
     Ok(text.split('\'').nth(1).map(str::to_owned))
@@ -122,7 +122,7 @@ pub(super) fn fixed_settings(spec: &Spec, host: &Host) -> Vec<(&'static str, Str
 }
 
 /// Renders the main configuration file.
-pub(super) async fn render_main(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<String> {
+pub(super) async fn render_main(spec: &Spec, host: &Host, user: &UserConfig) -> OperationResult<String> {
     let base = host.config_dir().join("postgresql.conf");
     let path = base.clone();
     let (has_base, usage) =
@@ -162,7 +162,7 @@ pub(super) async fn render_main(spec: &Spec, host: &Host, user: &UserConfig) -> 
 }
 
 /// Writes all files that depend on the parameters.
-pub(super) async fn write_user_files(spec: &Spec, host: &Host, user: &UserConfig) -> Attempt<()> {
+pub(super) async fn write_user_files(spec: &Spec, host: &Host, user: &UserConfig) -> OperationResult<()> {
     write_file(host, "postgresql.conf", &render_main(spec, host, user).await?)?;
     write_access_files(spec, host, user).await?;
     write_file(host, "parameters", &user.0).map(drop)

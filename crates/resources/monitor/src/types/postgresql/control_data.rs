@@ -1,7 +1,7 @@
 //! The control file of a data directory, as `pg_controldata` prints it.
 
-use super::attempt::{Attempt, failed};
 use super::host::{Host, TOOL_TIMEOUT, run_tool};
+use super::operation::{OperationResult, failed};
 use super::timelines::parse_lsn;
 use model::stored::{DataIdentity, LogPosition};
 use replica_supervision::Control;
@@ -33,7 +33,7 @@ pub(super) struct ControlData {
 }
 
 impl ControlData {
-    pub(super) async fn read(host: &Host) -> Attempt<Self> {
+    pub(super) async fn read(host: &Host) -> OperationResult<Self> {
         let output =
             run_tool(&host.tool_job("pg_controldata").arg("-D").arg(&host.data_dir), TOOL_TIMEOUT).await?;
         Self::parse(&output, host.major).ok_or_else(|| {

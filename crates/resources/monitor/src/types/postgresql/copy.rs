@@ -1,10 +1,10 @@
 //! Runs a program that copies from the primary, for as long as it makes progress.
 
-use super::attempt::{Attempt, failed};
 use super::children::measure_work;
 use super::files::read_tail;
 use super::generated;
 use super::host::find_error;
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 use crate::types::record_channel::RecordChannel;
 use model::stored::ReplicationReport;
@@ -33,7 +33,7 @@ pub(super) struct Transfer<'a> {
 }
 
 impl Transfer<'_> {
-    pub(super) async fn run_program(&mut self, server: &Server, job: Job) -> Attempt<()> {
+    pub(super) async fn run_program(&mut self, server: &Server, job: Job) -> OperationResult<()> {
         let log = generated::write_file(&server.host, "copy.log", "")?;
         let name = job.program.file_name().unwrap_or_default().display().to_string();
         let pid_file = Some(server.host.files_dir.join("copy.pid"));

@@ -1,6 +1,5 @@
 //! Drives the supervision loop of an instance: answers the queries of its state machine, and performs its actions.
 
-use super::attempt::{Attempt, failed};
 use super::children::{Child, StartupWatch, measure_recovery};
 use super::connection::QueryError;
 use super::control_data::ControlData;
@@ -8,6 +7,7 @@ use super::copy::Transfer;
 use super::data_dir::{self, Marker};
 use super::flush_watch::{self, FlushWatch};
 use super::host::Host;
+use super::operation::{OperationResult, failed};
 use super::probe::ServiceProbe;
 use super::role_file::RoleFile;
 use super::rollout::Part;
@@ -80,7 +80,7 @@ impl Driver {
         channel: RecordChannel,
         role: RoleFile,
         watches: Arc<Watches>,
-    ) -> Attempt<Self> {
+    ) -> OperationResult<Self> {
         let is_running = server.program.check_running().is_success();
         Ok(Self {
             supervisor: Supervisor::new(role.read()?.unwrap_or(Role::Replica), is_running),
@@ -108,7 +108,7 @@ impl Driver {
     }
 
     /// Runs one step, and returns the pause before the next. An error is a failure of the resource.
-    pub(super) async fn run_step(&mut self) -> Attempt<impl Future<Output = ()> + use<>> {
+    pub(super) async fn run_step(&mut self) -> OperationResult<impl Future<Output = ()> + use<>> {
         let Some(view) = self.channel.current_view() else {
             return Ok(self.channel.wait_for_view(VIEW_POLL_INTERVAL));
         };
@@ -124,7 +124,7 @@ impl Driver {
     }
 
     /// Makes the server the primary. It acknowledges no write until the next steps have configured its replicas.
-    pub(super) async fn promote_server(&mut self) -> Attempt<()> {
+    pub(super) async fn promote_server(&mut self) -> OperationResult<()> {
         if self.role.read()? == Some(Role::Primary) {
             return Ok(());
         }
@@ -141,7 +141,7 @@ impl Driver {
     }
 
     /// Shuts the primary down, so that its replicas receive all WAL. The next step starts it as a standby.
-    pub(super) async fn demote_server(&mut self, deadline: Duration) -> Attempt<()> {
+    pub(super) async fn demote_server(&mut self, deadline: Duration) -> OperationResult<()> {
         if self.role.read()? != Some(Role::Primary) {
             return Ok(());
         }
@@ -160,7 +160,7 @@ impl Driver {
     }
 
     /// Returns the pause after the step, or `None` if the step has completed a promotion.
-    async fn follow_instructions(&mut self, view: &ReplicationView) -> Attempt<Option<Duration>> {
+    async fn follow_instructions(&mut self, view: &ReplicationView) -> OperationResult<Option<Duration>> {
         let settings = &self.to_settings(view);
         loop {
             let vitals = &self.read_vitals(view);
@@ -239,7 +239,7 @@ impl Driver {
         self.channel.send_report(self.supervisor.create_report(state));
     }
 
-    async fn answer_query(&mut self, view: &ReplicationView, query: Query) -> Attempt<Observation> {
+    async fn answer_query(&mut self, view: &ReplicationView, query: Query) -> OperationResult<Observation> {
         let Self { server, upkeep, watches, channel, startup, .. } = self;
         Ok(match query {
             Query::Process { is_ready } => Observation::Process(self.observe_process(is_ready).await),
@@ -322,7 +322,7 @@ impl Driver {
         }
     }
 
-    async fn observe_standby(&mut self, view: &ReplicationView) -> Attempt<Observation> {
+    async fn observe_standby(&mut self, view: &ReplicationView) -> OperationResult<Observation> {
         let status = standby::read_status(&mut self.server, &mut self.startup).await?;
         self.watches.flush.record_position(status.received);
         if status.stream.is_some() {
@@ -331,7 +331,7 @@ impl Driver {
         Ok(Observation::Standby(status))
     }
 
-    async fn perform_action(&mut self, cx: &Context<'_>, action: &Action) -> Attempt<Effect> {
+    async fn perform_action(&mut self, cx: &Context<'_>, action: &Action) -> OperationResult<Effect> {
         let view = cx.view;
         match action {
             Action::Start(options) => self.start_server(view, options).await?,
@@ -387,7 +387,7 @@ impl Driver {
         self.watches.probe.forget_results();
     }
 
-    async fn start_server(&mut self, view: &ReplicationView, options: &StartOptions) -> Attempt<()> {
+    async fn start_server(&mut self, view: &ReplicationView, options: &StartOptions) -> OperationResult<()> {
         let job = start::prepare_start(&mut self.server, &mut self.upkeep.rollout, view, options).await?;
         self.forget_server();
         // An early exit is found by the next step, like any other failed start.
@@ -396,7 +396,7 @@ impl Driver {
     }
 
     /// Stops the server, and leaves the resource online.
-    async fn stop_server(&mut self, deadline: Duration) -> Attempt<()> {
+    async fn stop_server(&mut self, deadline: Duration) -> OperationResult<()> {
         self.forget_server();
         if self.role.read()? != Some(Role::Primary) {
             self.announce_serving(Serving::Unknown);
@@ -405,18 +405,18 @@ impl Driver {
         self.server.program.kill_leftovers().await
     }
 
-    async fn hand_over_wal(&mut self, deadline: Duration) -> Attempt<()> {
+    async fn hand_over_wal(&mut self, deadline: Duration) -> OperationResult<()> {
         self.forget_server();
         shutdown::hand_over_wal(&self.server.program, &self.server.host, deadline).await
     }
 
-    async fn stop_writable(&mut self, is_claimed: bool) -> Attempt<()> {
+    async fn stop_writable(&mut self, is_claimed: bool) -> OperationResult<()> {
         let marked =
             self.server.host.with_data_dir(move |dir| Marker::UnclaimedTimeline.set(dir, !is_claimed)).await;
         self.stop_server(RESTART_TIMEOUT).await.and(marked)
     }
 
-    async fn mark_ready(&mut self) -> Attempt<()> {
+    async fn mark_ready(&mut self) -> OperationResult<()> {
         let is_primary = self.role.read()? == Some(Role::Primary);
         let prepare = move |dir: &Path| {
             // This must be durable before the server can be promoted.
@@ -428,7 +428,11 @@ impl Driver {
         Ok(())
     }
 
-    async fn follow_primary(&mut self, view: &ReplicationView, upstream: Option<&Upstream>) -> Attempt<()> {
+    async fn follow_primary(
+        &mut self,
+        view: &ReplicationView,
+        upstream: Option<&Upstream>,
+    ) -> OperationResult<()> {
         let server = &self.server;
         if upstream.is_some() {
             server.host.with_data_dir(archive::give_up_archiving).await?;
@@ -448,14 +452,23 @@ impl Driver {
         (&mut self.server, Transfer { channel: &mut self.channel, epoch, progress_timeout, report })
     }
 
-    async fn rewind_data(&mut self, cx: &Context<'_>, diverged: std::ops::Range<u64>) -> Attempt<Effect> {
+    async fn rewind_data(
+        &mut self,
+        cx: &Context<'_>,
+        diverged: std::ops::Range<u64>,
+    ) -> OperationResult<Effect> {
         self.send_state(ReplicationState::Rewinding);
         self.stop_server(RESTART_TIMEOUT).await?;
         let (server, transfer) = self.prepare_transfer(cx, ReplicationState::Rewinding);
         repair::rewind_data(server, cx.view, transfer, diverged).await
     }
 
-    async fn signal_promotion(&mut self, view: &ReplicationView, timeline: u64, epoch: u64) -> Attempt<()> {
+    async fn signal_promotion(
+        &mut self,
+        view: &ReplicationView,
+        timeline: u64,
+        epoch: u64,
+    ) -> OperationResult<()> {
         if self.server.has_session() {
             // The checkpoint after the promotion would remove the WAL that a rewind of the former primary needs.
             drop(slots::ensure_replica_slots(&mut self.server, view).await);
@@ -463,14 +476,18 @@ impl Driver {
         promotion::signal_promotion(&self.server, timeline, epoch).await
     }
 
-    async fn become_primary(&mut self) -> Attempt<()> {
+    async fn become_primary(&mut self) -> OperationResult<()> {
         self.role.write(Role::Primary)?;
         self.mark_ready().await
     }
 }
 
 /// Reads the data of a stopped server, and announces how far it has archived if it was the primary.
-async fn inspect_database(server: &mut Server, view: &ReplicationView, is_retry: bool) -> Attempt<Database> {
+async fn inspect_database(
+    server: &mut Server,
+    view: &ReplicationView,
+    is_retry: bool,
+) -> OperationResult<Database> {
     if is_retry {
         server.resolve_host().await?;
     }

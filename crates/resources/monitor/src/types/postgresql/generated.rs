@@ -1,7 +1,7 @@
 //! Reads and writes the generated files. They are in `/run`, so that a full data disk cannot prevent a change.
 
-use super::attempt::{Attempt, failed};
 use super::host::Host;
+use super::operation::{OperationResult, failed};
 use super::user_config::quote_value;
 use std::os::unix::fs::{OpenOptionsExt as _, chown};
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ pub(super) fn quote_option(value: &str) -> String {
 }
 
 /// Writes a file atomically, readable only by the server's user.
-pub(super) fn write_file(host: &Host, name: &str, text: &str) -> Attempt<PathBuf> {
+pub(super) fn write_file(host: &Host, name: &str, text: &str) -> OperationResult<PathBuf> {
     let path = host.files_dir.join(name);
     let write = || {
         let temporary = path.with_added_extension("tmp");
@@ -36,7 +36,7 @@ pub(super) fn read_file(host: &Host, name: &str) -> Option<String> {
 }
 
 /// Writes a file unless it has this text already. Returns whether it has changed.
-pub(super) fn update_file(host: &Host, name: &str, text: &str) -> Attempt<bool> {
+pub(super) fn update_file(host: &Host, name: &str, text: &str) -> OperationResult<bool> {
     match read_file(host, name).as_deref() == Some(text) {
         true => Ok(false),
         false => write_file(host, name, text).map(|_| true),

@@ -1,7 +1,7 @@
 //! The PostgreSQL installation on this node: its user, programs and directories.
 
-use super::attempt::{Attempt, failed};
 use super::files::read_config_file;
+use super::operation::{OperationResult, failed};
 use super::spec::Spec;
 use crate::kind::MonitorContext;
 use crate::types::process::{Account, lookup_account};
@@ -51,7 +51,7 @@ pub(super) fn socket_path(files_dir: &Path, port: u16) -> PathBuf {
 
 impl Host {
     /// Finds the programs for the version of the local data, or else for that of the group, or else the newest.
-    pub(super) async fn resolve(spec: &Spec, context: &MonitorContext) -> Attempt<Self> {
+    pub(super) async fn resolve(spec: &Spec, context: &MonitorContext) -> OperationResult<Self> {
         let account = lookup_account(&spec.user).await.map_err(|unknown| match spec.user.as_str() {
             "postgres" => not_installed("PostgreSQL", "postgresql"),
             _ => unknown,
@@ -92,7 +92,7 @@ impl Host {
         Ok(host)
     }
 
-    async fn find_programs(&self, spec: &Spec, wanted: Option<u32>) -> Attempt<(PathBuf, u32)> {
+    async fn find_programs(&self, spec: &Spec, wanted: Option<u32>) -> OperationResult<(PathBuf, u32)> {
         if let Some(old) = wanted.filter(|major| major < MAJOR_VERSIONS.start()) {
             let text = format!(
                 "{} holds a database of PostgreSQL {old}; upgrade it to 14 or later",
@@ -162,7 +162,7 @@ impl Host {
     pub(super) async fn with_data_dir<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-    ) -> Attempt<T> {
+    ) -> OperationResult<T> {
         let (ids, groups, dir) = (self.account.ids.clone(), self.groups.clone(), self.data_dir.clone());
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let run = move || {
@@ -187,7 +187,7 @@ impl Host {
 }
 
 /// Runs a program, and returns its output. The error quotes the last line that explains the failure.
-pub(super) async fn run_tool(job: &Job, timeout: Duration) -> Attempt<String> {
+pub(super) async fn run_tool(job: &Job, timeout: Duration) -> OperationResult<String> {
     let result = process::run(job, timeout).await.map_err(|error| failed(error.to_string()))?;
     let name = job.program.file_name().unwrap_or_default().display();
     match result.termination {

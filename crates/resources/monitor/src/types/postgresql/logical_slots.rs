@@ -4,8 +4,8 @@
 //! subscribers only what the whole in-sync set has flushed. Every instance reports its slots, so that the status can name
 //! those that a promotion would lose.
 
-use super::attempt::Attempt;
 use super::names::slot_name;
+use super::operation::OperationResult;
 use super::server::Server;
 use super::slots::RETENTION_SLOT;
 use crate::types::record_channel::RecordChannel;
@@ -46,7 +46,7 @@ fn announced_slots(server: &Server, peer: &Peer) -> Vec<String> {
 
 /// The slots with `failover` have the names that their copies need. Through `hot_standby_feedback`, the others would
 /// keep the primary from vacuuming its catalogs.
-async fn drop_slots_of_former_primary(server: &mut Server) -> Attempt<()> {
+async fn drop_slots_of_former_primary(server: &mut Server) -> OperationResult<()> {
     let read = |dir: &Path| Ok(optional_fs::read_text(dir.join(PRIMARY_SLOTS_FILE))?.unwrap_or_default());
     let mut names = server.host.with_data_dir(read).await?;
     names.retain(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | ','));
@@ -107,7 +107,7 @@ impl LogicalSlots {
         server: &mut Server,
         channel: &RecordChannel,
         view: &ReplicationView,
-    ) -> Attempt<()> {
+    ) -> OperationResult<()> {
         let sql = match server.host.major >= SYNC_VERSION_MIN {
             true => format!(
                 "SELECT slot_name, failover FROM {USABLE_SLOTS} AND invalidation_reason IS NULL ORDER BY 1"
@@ -155,7 +155,7 @@ impl LogicalSlots {
         server: &mut Server,
         view: &ReplicationView,
         is_streaming: bool,
-    ) -> Attempt<()> {
+    ) -> OperationResult<()> {
         if server.host.major < SYNC_VERSION_MIN {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 //! The primary announces them in a node attribute. Each replica keeps a copy, and advances it as the original advances.
 //! The original thus becomes a copy when its primary is demoted, and retains no WAL that the program has received.
 
-use super::attempt::Attempt;
+use super::operation::OperationResult;
 use super::server::Server;
 use resource_api::replication::ReplicationView;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,7 @@ pub(super) struct PhysicalSlots {
 }
 
 impl PhysicalSlots {
-    async fn read_names(&mut self, server: &Server) -> Attempt<BTreeSet<String>> {
+    async fn read_names(&mut self, server: &Server) -> OperationResult<BTreeSet<String>> {
         if let Some(names) = &self.names {
             return Ok(names.clone());
         }
@@ -58,7 +58,7 @@ impl PhysicalSlots {
         Ok(self.names.insert(names.map(str::to_owned).collect()).clone())
     }
 
-    async fn save_names(&mut self, server: &Server, slots: &Slots) -> Attempt<()> {
+    async fn save_names(&mut self, server: &Server, slots: &Slots) -> OperationResult<()> {
         if !self.read_names(server).await?.iter().eq(slots.keys()) {
             self.names = None;
             let text = slots.keys().map(String::as_str).collect::<Vec<_>>().join(",");
@@ -69,7 +69,7 @@ impl PhysicalSlots {
     }
 
     /// On the primary.
-    pub(super) async fn announce_slots(&mut self, server: &mut Server, epoch: u64) -> Attempt<()> {
+    pub(super) async fn announce_slots(&mut self, server: &mut Server, epoch: u64) -> OperationResult<()> {
         let sql = format!(
             "SELECT slot_name, restart_lsn - '0/0' FROM {FOREIGN_SLOTS} AND wal_status IS DISTINCT FROM 'lost' \
              ORDER BY 1 LIMIT {SLOTS_MAX}"
@@ -88,7 +88,7 @@ impl PhysicalSlots {
         server: &mut Server,
         view: &ReplicationView,
         replayed: u64,
-    ) -> Attempt<()> {
+    ) -> OperationResult<()> {
         let announced =
             view.source().and_then(|primary| server.attributes.read_value(&primary.name, ATTRIBUTE));
         let Some(slots) = announced.and_then(|text| parse_announcement(&text, view.record.epoch)) else {

@@ -1,9 +1,9 @@
 //! Checks that this node can run the server. A failure is an obstacle, which the daemon checks again by itself.
 
-use super::attempt::{Attempt, failed};
 use super::data_dir::{self, Marker};
 use super::files::read_config_file;
 use super::host::Host;
+use super::operation::{OperationResult, failed};
 use super::pid_file::find_postmaster;
 use super::spec::Spec;
 use super::{access, linked_dirs};
@@ -19,7 +19,7 @@ use std::{fs, io};
 const FREE_SPACE_MIN_BYTES: u64 = 64 << 20;
 
 /// Runs all checks, and creates the parent of the data directory if it is missing.
-pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> Attempt<()> {
+pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> OperationResult<()> {
     check_debian_cluster(host).await?;
     create_parent(host).await;
     check_directories(spec, host, true).await?;
@@ -38,13 +38,13 @@ pub(super) async fn check_node(spec: &Spec, host: &Host, program: &Program) -> A
 }
 
 /// Runs the checks that create nothing, and that are valid while the server runs with other parameters.
-pub(super) async fn check_candidate(spec: &Spec, host: &Host) -> Attempt<()> {
+pub(super) async fn check_candidate(spec: &Spec, host: &Host) -> OperationResult<()> {
     check_debian_cluster(host).await?;
     check_directories(spec, host, false).await
 }
 
 /// Without `needs_parent`, the parent of the data directory may be missing.
-async fn check_directories(spec: &Spec, host: &Host, needs_parent: bool) -> Attempt<()> {
+async fn check_directories(spec: &Spec, host: &Host, needs_parent: bool) -> OperationResult<()> {
     let wal_dir = spec.wal_dir.clone();
     let find_problem = move |dir: &Path| {
         let own = Some(dir).filter(|_| needs_parent || dir.parent().is_some_and(Path::exists));
@@ -57,7 +57,7 @@ async fn check_directories(spec: &Spec, host: &Host, needs_parent: bool) -> Atte
 }
 
 /// A cluster that Debian starts at boot would accept writes behind the back of the real primary.
-async fn check_debian_cluster(host: &Host) -> Attempt<()> {
+async fn check_debian_cluster(host: &Host) -> OperationResult<()> {
     let Some(dir) = host.debian_dir.clone() else { return Ok(()) };
     let file = dir.join("start.conf");
     let path = file.clone();
@@ -119,7 +119,7 @@ fn find_directory_problem(dir: &Path) -> Option<String> {
 }
 
 /// Fails if the file system of the data or of the WAL is almost full.
-pub(super) async fn check_free_space(host: &Host) -> Attempt<()> {
+pub(super) async fn check_free_space(host: &Host) -> OperationResult<()> {
     let find_full = |dir: &Path| {
         let paths = [dir.join("pg_wal"), dir.to_owned(), dir.parent().unwrap_or(dir).to_owned()];
         let is_full = |path: &&PathBuf| {
@@ -139,7 +139,7 @@ pub(super) async fn check_free_space(host: &Host) -> Attempt<()> {
 }
 
 /// Fails unless a clone fits. It `needs` these numbers of bytes in these directories.
-pub(super) async fn check_space_for_clone(host: &Host, needs: Vec<(PathBuf, u64)>) -> Attempt<()> {
+pub(super) async fn check_space_for_clone(host: &Host, needs: Vec<(PathBuf, u64)>) -> OperationResult<()> {
     let inspect = move |dir: &Path| {
         let mut by_disk = BTreeMap::new();
         for (path, size) in needs {
@@ -166,7 +166,7 @@ pub(super) async fn check_space_for_clone(host: &Host, needs: Vec<(PathBuf, u64)
 }
 
 /// Fails if a database that is about to be adopted has rows in unlogged tables, which the start as a standby discards.
-pub(super) async fn check_unlogged_tables(host: &Host) -> Attempt<()> {
+pub(super) async fn check_unlogged_tables(host: &Host) -> OperationResult<()> {
     let count =
         |dir: &Path| Ok(if Marker::DiscardUnlogged.exists(dir)? { 0 } else { count_unlogged_tables(dir)? });
     match host.with_data_dir(count).await? {

@@ -1,10 +1,10 @@
 //! Reads the status of a primary, and maintains what its replicas and its archive need.
 
 use super::archive::{ArchiveState, maintain_archive};
-use super::attempt::{Attempt, failed};
 use super::checkpoints::{Checkpoints, WalOffsets};
 use super::flush_watch::{FlushWatch, WAITERS_QUERY};
 use super::logical_slots::LogicalSlots;
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 use super::switchover::Switchover;
 use super::{commits, roles, slots, start_guard, timelines};
@@ -39,7 +39,7 @@ impl Primary {
         &mut self,
         server: &mut Server,
         view: &ReplicationView,
-    ) -> Attempt<Lineage> {
+    ) -> OperationResult<Lineage> {
         if let Some(lineage) = &self.lineage {
             return Ok(lineage.clone());
         }
@@ -66,7 +66,7 @@ impl Primary {
         view: &ReplicationView,
         flush: &FlushWatch,
         logical_slots: &LogicalSlots,
-    ) -> Attempt<PrimaryStatus> {
+    ) -> OperationResult<PrimaryStatus> {
         let lineage = self.prepare_for_replicas(server, view).await?;
         let status = commits::read_status(server, view).await?;
         let is_pending = !flush.record_position(status.flushed) && status.inserted > status.flushed;
@@ -95,7 +95,7 @@ impl Primary {
     }
 
     /// Whether commits wait for the replicas of the latest status.
-    pub(super) async fn is_in_effect(&self, server: &mut Server) -> Attempt<bool> {
+    pub(super) async fn is_in_effect(&self, server: &mut Server) -> OperationResult<bool> {
         Ok(self.is_applied && commits::do_commits_wait(server).await?)
     }
 
@@ -107,7 +107,7 @@ impl Primary {
         channel: &RecordChannel,
         logical_slots: &mut LogicalSlots,
         durable: Option<u64>,
-    ) -> Attempt<()> {
+    ) -> OperationResult<()> {
         let Some(lineage) = &self.lineage else { return Ok(()) };
         let own_role = roles::ensure_own_role(server).await;
         let reset = commits::reset_overrides(server, &mut self.was_overridden).await;

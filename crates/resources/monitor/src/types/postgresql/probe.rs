@@ -3,10 +3,10 @@
 //! One connection is open at a time, and it has no timeout: a backend that waits for a lock would outlast its client, and
 //! many of them would take all connections.
 
-use super::attempt::Attempt;
 use super::connection::{Connection, QueryError, Row};
 use super::host::Host;
 use super::names::REPLICATION_ROLE;
+use super::operation::OperationResult;
 use super::server::Server;
 use nonpoison::Mutex;
 use replica_supervision::Probe;
@@ -155,7 +155,7 @@ impl ServiceProbe {
 
     /// Lists the databases that allow connections. The catalog does not record the encoding of a name, so one that is not
     /// ASCII is listed only if it is valid UTF-8.
-    pub(super) async fn list_databases(&self, server: &mut Server) -> Attempt<()> {
+    pub(super) async fn list_databases(&self, server: &mut Server) -> OperationResult<()> {
         let sql = format!(
             "SELECT datname, coalesce((SELECT rolname FROM pg_roles AS role WHERE rolname = '{REPLICATION_ROLE}' \
              AND rolcanlogin AND has_database_privilege(role.oid, db.oid, 'CONNECT')), session_user) FROM pg_database AS db \

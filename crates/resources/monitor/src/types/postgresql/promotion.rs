@@ -1,9 +1,9 @@
 //! Creates the first database, and tells a standby to leave recovery.
 
-use super::attempt::Attempt;
 use super::control_data::STANDBY_LIMITS;
 use super::data_dir::{self, Marker};
 use super::host::run_tool;
+use super::operation::OperationResult;
 use super::server::Server;
 use super::{start_guard, timelines};
 use process::Job;
@@ -15,7 +15,7 @@ use std::time::Duration;
 const INITIALIZATION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Makes a standby on `timeline` replay all WAL that it has received, and continue on the timeline `epoch`.
-pub(super) async fn signal_promotion(server: &Server, timeline: u64, epoch: u64) -> Attempt<()> {
+pub(super) async fn signal_promotion(server: &Server, timeline: u64, epoch: u64) -> OperationResult<()> {
     let prepare = move |dir: &Path| {
         Marker::UnclaimedTimeline.set(dir, false)?;
         Marker::Restored.set(dir, false)?;
@@ -28,7 +28,7 @@ pub(super) async fn signal_promotion(server: &Server, timeline: u64, epoch: u64)
     Ok(())
 }
 
-pub(super) async fn initialize_database(server: &mut Server) -> Attempt<()> {
+pub(super) async fn initialize_database(server: &mut Server) -> OperationResult<()> {
     server.resolve_host().await?;
     server.host.with_data_dir(data_dir::discard_staging).await?;
     let job = server.host.tool_job("initdb").arg("-D").arg(data_dir::staging_dir(&server.host.data_dir));

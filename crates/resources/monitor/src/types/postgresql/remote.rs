@@ -1,8 +1,8 @@
 //! Queries of a replica to its primary, through the distribution's programs.
 
-use super::attempt::{Attempt, failed};
 use super::connection::TRANSACTION_TIMEOUT_VERSION_MIN;
 use super::host::run_tool;
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 use super::{config, tls};
 use replica_supervision::SourceFacts;
@@ -14,7 +14,7 @@ const REMOTE_QUERY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The application name of the tools. It must differ from that of every standby.
 const TOOL_NAME: &str = "steadfast_copy";
 
-pub(super) fn tool_connection(server: &Server, view: &ReplicationView) -> Attempt<String> {
+pub(super) fn tool_connection(server: &Server, view: &ReplicationView) -> OperationResult<String> {
     config::create_files_dir(&server.host, view)?;
     // The timeouts of the primary's configuration, databases and roles are meant for applications.
     let mut options = "-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0".to_owned();
@@ -33,7 +33,11 @@ pub(super) fn tool_connection(server: &Server, view: &ReplicationView) -> Attemp
 }
 
 /// Returns the only row of a query to the primary, with `|` between its columns.
-pub(super) async fn query_primary(server: &Server, view: &ReplicationView, sql: &str) -> Attempt<String> {
+pub(super) async fn query_primary(
+    server: &Server,
+    view: &ReplicationView,
+    sql: &str,
+) -> OperationResult<String> {
     let job = server
         .host
         .tool_job("psql")
@@ -51,7 +55,7 @@ pub(super) async fn query_primary(server: &Server, view: &ReplicationView, sql: 
 }
 
 /// Fails unless the primary that a clone would copy answers.
-pub(super) async fn check_clone_source(server: &Server, view: &ReplicationView) -> Attempt<()> {
+pub(super) async fn check_clone_source(server: &Server, view: &ReplicationView) -> OperationResult<()> {
     match server.outside_source(view) {
         Some(source) => source.connect_to_primary(server).await,
         None => ask_primary(server, view, 0).await.map(drop),
@@ -63,7 +67,7 @@ pub(super) async fn ask_primary(
     server: &Server,
     view: &ReplicationView,
     offset: u64,
-) -> Attempt<SourceFacts> {
+) -> OperationResult<SourceFacts> {
     let sql = format!(
         "SELECT (pg_control_system()).system_identifier, (pg_control_checkpoint()).timeline_id, \
              (SELECT min(right(name, 16) COLLATE \"C\") FROM pg_ls_waldir() WHERE length(name) = 24) \

@@ -1,9 +1,9 @@
 //! Rewinds diverged data, and sets aside data that cannot be rewound. The server must be stopped.
 
-use super::attempt::Attempt;
 use super::control_data::ControlData;
 use super::copy::Transfer;
 use super::host::{TOOL_TIMEOUT, run_tool};
+use super::operation::OperationResult;
 use super::remote::{ask_primary, tool_connection};
 use super::server::Server;
 use super::start_guard::OWNER_WRITE;
@@ -22,7 +22,7 @@ pub(super) async fn rewind_data(
     view: &ReplicationView,
     mut copy: Transfer<'_>,
     diverged: Range<u64>,
-) -> Attempt<Effect> {
+) -> OperationResult<Effect> {
     let (host, Range { start: fork, end }) = (&server.host, diverged);
     let segment_bytes = ControlData::read(host).await?.segment_bytes;
     let kept = host.with_data_dir(move |dir| timelines::keep_wal(dir, fork, end, segment_bytes)).await?;
@@ -85,7 +85,11 @@ fn make_files_writable(dir: &Path) -> io::Result<()> {
 }
 
 /// Renames the data directory, so that the next step clones the primary.
-pub(super) async fn set_data_aside(server: &Server, channel: &RecordChannel, why: &str) -> Attempt<()> {
+pub(super) async fn set_data_aside(
+    server: &Server,
+    channel: &RecordChannel,
+    why: &str,
+) -> OperationResult<()> {
     let (major, wal_dir) = (server.host.major, server.spec.wal_dir.clone());
     let set_aside = move |dir: &Path| {
         linked_dirs::set_aside(dir, major, wal_dir.as_deref()).and_then(|()| data_dir::set_aside(dir))

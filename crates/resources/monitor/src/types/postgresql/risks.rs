@@ -1,7 +1,7 @@
 //! Finds conditions that do no harm now, but would at the next failover or rejoin.
 
 use super::access::read_rules_digest;
-use super::attempt::Attempt;
+use super::operation::OperationResult;
 use super::server::Server;
 use resource_api::replication::ReplicationView;
 use rustix::fs::{Access, AtFlags, CWD};
@@ -51,7 +51,7 @@ impl Risks {
     }
 
     /// Describes a file in the data directory that makes `pg_rewind` and `pg_basebackup` fail.
-    pub(super) async fn find_unreadable_file(&mut self, server: &Server) -> Attempt<Option<String>> {
+    pub(super) async fn find_unreadable_file(&mut self, server: &Server) -> OperationResult<Option<String>> {
         if self.scan.as_ref().is_none_or(|(at, found)| at.elapsed() >= SCAN_INTERVAL || found.is_some()) {
             self.scan = Some((Instant::now(), server.host.with_data_dir(scan_data_dir).await?));
         }
@@ -90,7 +90,7 @@ fn scan_data_dir(dir: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 /// On the primary: describes a subscription that confirms rows to its publisher before the replicas have them.
-pub(super) async fn find_unsafe_subscription(server: &mut Server) -> Attempt<Option<String>> {
+pub(super) async fn find_unsafe_subscription(server: &mut Server) -> OperationResult<Option<String>> {
     if server.spec.synchronous_replicas == 0 && !server.spec.is_strict {
         return Ok(None);
     }

@@ -1,6 +1,6 @@
 //! The role of an instance, which outlasts its monitor.
 
-use super::attempt::{Attempt, failed};
+use super::operation::{OperationResult, failed};
 use crate::kind::MonitorContext;
 use resource_api::{ResourceId, Role};
 use std::fs;
@@ -15,12 +15,12 @@ impl RoleFile {
         Self(context.place.run_dir.join("postgresql-role").join(id.file_name()))
     }
 
-    pub(super) fn read(&self) -> Attempt<Option<Role>> {
+    pub(super) fn read(&self) -> OperationResult<Option<Role>> {
         let text = optional_fs::read_text(&self.0).map_err(|error| failed(error.to_string()))?;
         Ok(text.map(|text| if text == "primary" { Role::Primary } else { Role::Replica }))
     }
 
-    pub(super) fn write(&self, role: Role) -> Attempt<()> {
+    pub(super) fn write(&self, role: Role) -> OperationResult<()> {
         let written = self
             .0
             .parent()
@@ -29,7 +29,7 @@ impl RoleFile {
         written.map_err(|error| failed(format!("cannot write {}: {error}", self.0.display())))
     }
 
-    pub(super) fn remove(&self) -> Attempt<()> {
+    pub(super) fn remove(&self) -> OperationResult<()> {
         optional_fs::remove_if_present(&self.0).map_err(|error| failed(error.to_string()))
     }
 }

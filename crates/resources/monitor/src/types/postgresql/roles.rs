@@ -1,10 +1,10 @@
 //! The database roles that a failover or a rejoin needs. Open sessions outlive a change of their role, so such a change
 //! would otherwise go unnoticed until the next fault.
 
-use super::attempt::{Attempt, failed};
 use super::config::{self, PASSWORD_FILE};
 use super::generated::update_file;
 use super::names::{REPLICATION_ROLE, slot_name};
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 use resource_api::replication::ReplicationView;
 
@@ -26,7 +26,10 @@ fn render_comment(password: &str, verifier: &str) -> String {
 }
 
 /// Creates or repairs the role for replication, `pg_rewind`, `ask_primary` and the sizes of tablespaces.
-pub(super) async fn ensure_replication_role(server: &mut Server, view: &ReplicationView) -> Attempt<()> {
+pub(super) async fn ensure_replication_role(
+    server: &mut Server,
+    view: &ReplicationView,
+) -> OperationResult<()> {
     let (role, password) = (REPLICATION_ROLE, view.password.expose_secret().to_owned());
     let sql = format!(
         "SELECT shobj_description(oid, 'pg_authid'), rolpassword, \
@@ -72,7 +75,10 @@ pub(super) fn update_password_file(server: &Server, view: &ReplicationView) -> b
 
 /// Open sessions outlast a change of the password. Those of the replicas continue, but any other one may belong to an
 /// evicted node.
-pub(super) async fn end_outdated_sessions(server: &mut Server, view: &ReplicationView) -> Attempt<()> {
+pub(super) async fn end_outdated_sessions(
+    server: &mut Server,
+    view: &ReplicationView,
+) -> OperationResult<()> {
     let addresses = view.peers.iter().flat_map(|peer| &peer.addresses);
     let addresses: Vec<String> = addresses.map(ToString::to_string).collect();
     let slots: Vec<String> = view.peers.iter().map(|peer| slot_name(peer.id)).collect();
@@ -88,7 +94,10 @@ pub(super) async fn end_outdated_sessions(server: &mut Server, view: &Replicatio
 
 /// Lets a node that must be rewound or cloned use the connections that are reserved for superusers, while the others
 /// are taken. Only a superuser can before version 16.
-pub(super) async fn lend_reserved_connections(server: &mut Server, is_rejoining: bool) -> Attempt<()> {
+pub(super) async fn lend_reserved_connections(
+    server: &mut Server,
+    is_rejoining: bool,
+) -> OperationResult<()> {
     let sql = format!(
         "SELECT rolsuper, {is_rejoining} AND (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= 0.9 * \
              (SELECT sum(setting::int * CASE name WHEN 'max_connections' THEN 1 ELSE -1 END) FROM pg_settings \
@@ -105,7 +114,7 @@ pub(super) async fn lend_reserved_connections(server: &mut Server, is_rejoining:
 }
 
 /// Restores the login of the cluster's own role, and reports the loss of its privileges.
-pub(super) async fn ensure_own_role(server: &mut Server) -> Attempt<()> {
+pub(super) async fn ensure_own_role(server: &mut Server) -> OperationResult<()> {
     let role =
         server.poll_row("SELECT rolsuper, rolcanlogin FROM pg_roles WHERE rolname = session_user").await?;
     let user = server.spec.user.clone();

@@ -6,11 +6,11 @@
 //! learn of each other's progress through a node attribute.
 
 use super::access::{self, HBA_FILE};
-use super::attempt::{Attempt, failed};
 use super::control_data::STANDBY_LIMITS;
 use super::generated::{read_file, write_file};
 use super::host::{Host, TOOL_TIMEOUT, run_tool};
 use super::minimums::{Minimum, is_met};
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 use super::spec::Spec;
 use super::user_config::UserConfig;
@@ -105,7 +105,7 @@ fn progress_mark(view: &ReplicationView, config: &UserConfig) -> String {
 }
 
 /// Records that the server which starts now fulfils the latest restart request.
-pub(super) fn fulfil_restart_request(host: &Host, view: &ReplicationView) -> Attempt<()> {
+pub(super) fn fulfil_restart_request(host: &Host, view: &ReplicationView) -> OperationResult<()> {
     let request = view.record.restart_requested.unwrap_or_default();
     write_file(host, REQUEST_FILE, &request.0.to_string()).map(drop)
 }
@@ -116,18 +116,18 @@ fn is_restart_requested(host: &Host, view: &ReplicationView) -> bool {
 }
 
 /// A database that has never run under the cluster worked without any parameters.
-async fn read_config(host: &Host, name: &'static str) -> Attempt<UserConfig> {
+async fn read_config(host: &Host, name: &'static str) -> OperationResult<UserConfig> {
     let read = move |dir: &Path| Ok(optional_fs::read_text(dir.join(name))?.unwrap_or_default());
     host.with_data_dir(read).await.map(UserConfig)
 }
 
-async fn save_config(host: &Host, name: &'static str, config: &UserConfig) -> Attempt<()> {
+async fn save_config(host: &Host, name: &'static str, config: &UserConfig) -> OperationResult<()> {
     let text = config.0.clone();
     host.with_data_dir(move |dir| file_store::write_atomic(&dir.join(name), text.as_bytes())).await
 }
 
 /// The first error in the generated `pg_hba.conf`.
-async fn find_hba_error(server: &mut Server) -> Attempt<Option<String>> {
+async fn find_hba_error(server: &mut Server) -> OperationResult<Option<String>> {
     let rows = server
         .poll_rows("SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1")
         .await?;
@@ -141,7 +141,7 @@ async fn find_hba_error(server: &mut Server) -> Attempt<Option<String>> {
 }
 
 /// Checks the settings without the running server.
-async fn check_settings(server: &Server, wanted: &UserConfig) -> Attempt<()> {
+async fn check_settings(server: &Server, wanted: &UserConfig) -> OperationResult<()> {
     let text = config::render_main(&server.spec, &server.host, wanted).await?;
     let candidate = write_file(&server.host, "candidate.conf", &text)?;
     let checked = run_tool(&server.server_job(&candidate).arg("-C").arg("port"), TOOL_TIMEOUT).await;
@@ -154,7 +154,10 @@ async fn check_settings(server: &Server, wanted: &UserConfig) -> Attempt<()> {
 }
 
 /// Writes a configuration unless its settings have an error, and checks its access rules.
-async fn install_config(server: &mut Server, wanted: &UserConfig) -> Attempt<Option<(Part, Outcome)>> {
+async fn install_config(
+    server: &mut Server,
+    wanted: &UserConfig,
+) -> OperationResult<Option<(Part, Outcome)>> {
     if let Err(error) = check_settings(server, wanted).await {
         return Ok(Some((Part::Settings, error)));
     }
@@ -222,7 +225,7 @@ impl Rollout {
         server: &Server,
         failure: (Part, &str),
         may_retry: bool,
-    ) -> Attempt<bool> {
+    ) -> OperationResult<bool> {
         let (spec, host) = (&server.spec, &server.host);
         self.expire_rejection(spec);
         let next = self.config_to_start(spec);
@@ -243,7 +246,7 @@ impl Rollout {
     }
 
     /// Writes and reloads the parameters, or else their fallback. Returns the one that it has chosen.
-    async fn reload_config(&mut self, server: &mut Server) -> Attempt<UserConfig> {
+    async fn reload_config(&mut self, server: &mut Server) -> OperationResult<UserConfig> {
         access::locate_access_files(&mut server.host).await?;
         let mut wanted = self.config_to_start(&server.spec);
         if read_file(&server.host, "parameters").as_ref() == Some(&wanted.0) {
@@ -276,7 +279,7 @@ impl Rollout {
         server: &mut Server,
         view: &ReplicationView,
         duty: &Duty,
-    ) -> Attempt<Option<PendingRestart>> {
+    ) -> OperationResult<Option<PendingRestart>> {
         self.expire_rejection(&server.spec);
         self.handled = Some(server.spec.config.clone());
         if let Some(started) = self.started.config.clone()
@@ -312,7 +315,7 @@ impl Rollout {
         view: &ReplicationView,
         wanted: &UserConfig,
         is_primary: bool,
-    ) -> Attempt<Application> {
+    ) -> OperationResult<Application> {
         let has_raised_limits = is_primary && !self.started.options.raised_limits.is_empty();
         let is_requested = is_restart_requested(&server.host, view);
         if !has_raised_limits

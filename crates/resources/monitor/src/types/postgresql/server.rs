@@ -1,12 +1,12 @@
 //! The server of an instance: its installation, its process and the session of the supervision loop.
 
-use super::attempt::{Attempt, failed};
 use super::attributes::Attributes;
 use super::config;
 use super::connection::{Connection, QueryError, Row};
 use super::control_data::ControlData;
 use super::data_dir::Marker;
 use super::host::{Host, TOOL_TIMEOUT, run_tool, socket_path};
+use super::operation::{OperationResult, failed};
 use super::spec::{Source, Spec};
 use super::timelines::parse_lsn;
 use crate::kind::MonitorContext;
@@ -65,13 +65,13 @@ impl Server {
     }
 
     /// Finds the installation again.
-    pub(super) async fn resolve_host(&mut self) -> Attempt<()> {
+    pub(super) async fn resolve_host(&mut self) -> OperationResult<()> {
         self.host = Host::resolve(&self.spec, &self.context).await?;
         Ok(())
     }
 
     /// Reads the control file with the programs of the data's version, which may have changed with the data.
-    pub(super) async fn read_control_data(&mut self) -> Attempt<ControlData> {
+    pub(super) async fn read_control_data(&mut self) -> OperationResult<ControlData> {
         let version = self.host.with_data_dir(|dir| std::fs::read_to_string(dir.join("PG_VERSION"))).await?;
         if version.trim() != self.host.major.to_string() {
             self.resolve_host().await?;
@@ -79,7 +79,7 @@ impl Server {
         ControlData::read(&self.host).await
     }
 
-    pub(super) async fn read_markers(&self) -> Attempt<Markers> {
+    pub(super) async fn read_markers(&self) -> OperationResult<Markers> {
         let read = |dir: &Path| {
             Ok(Markers {
                 is_rewound: Marker::Rewound.exists(dir)?,
@@ -139,26 +139,26 @@ impl Server {
         Ok(rows)
     }
 
-    pub(super) async fn query_rows(&mut self, sql: &str) -> Attempt<Vec<Row>> {
+    pub(super) async fn query_rows(&mut self, sql: &str) -> OperationResult<Vec<Row>> {
         self.try_query(sql).await.map_err(|error| query_failure(&error))
     }
 
-    pub(super) async fn query_row(&mut self, sql: &str) -> Attempt<Row> {
+    pub(super) async fn query_row(&mut self, sql: &str) -> OperationResult<Row> {
         Ok(self.query_rows(sql).await?.into_iter().next().unwrap_or_default())
     }
 
     /// Runs a periodic query whose text rarely changes. Planning it each time would cost several times as much CPU time as
     /// its execution.
-    pub(super) async fn poll_rows(&mut self, sql: &str) -> Attempt<Vec<Row>> {
+    pub(super) async fn poll_rows(&mut self, sql: &str) -> OperationResult<Vec<Row>> {
         self.run_in_session(sql, true).await.map_err(|error| query_failure(&error))
     }
 
-    pub(super) async fn poll_row(&mut self, sql: &str) -> Attempt<Row> {
+    pub(super) async fn poll_row(&mut self, sql: &str) -> OperationResult<Row> {
         Ok(self.poll_rows(sql).await?.into_iter().next().unwrap_or_default())
     }
 
     /// The timeline that the server replays or writes, and the end of the WAL that it has on that timeline.
-    pub(super) async fn identify_system(&self) -> Attempt<LogPosition> {
+    pub(super) async fn identify_system(&self) -> OperationResult<LogPosition> {
         let query = async {
             Connection::open(&self.socket_path(), &self.spec.user, true)
                 .await?
@@ -177,13 +177,16 @@ impl Server {
     }
 
     /// The value that a server would have if it started with `config_file`.
-    pub(super) async fn read_setting(&self, config_file: &Path, name: &str) -> Attempt<String> {
+    pub(super) async fn read_setting(&self, config_file: &Path, name: &str) -> OperationResult<String> {
         let job = Job { separate_stderr: true, ..self.server_job(config_file).arg("-C").arg(name) };
         Ok(run_tool(&job, TOOL_TIMEOUT).await?.trim().to_owned())
     }
 
     /// The limits that the generated configuration sets lower than the primary did. A standby cannot start with those.
-    pub(super) async fn find_low_limits(&self, control: &ControlData) -> Attempt<Vec<(&'static str, u64)>> {
+    pub(super) async fn find_low_limits(
+        &self,
+        control: &ControlData,
+    ) -> OperationResult<Vec<(&'static str, u64)>> {
         let mut low = Vec::new();
         for (name, needed) in &control.limits {
             let output = self.read_setting(&self.host.files_dir.join("postgresql.conf"), name).await?;

@@ -1,9 +1,9 @@
 //! Shuts the server down, so that its replicas receive all WAL.
 
-use super::attempt::Attempt;
 use super::children::Child;
 use super::control_data::ControlData;
 use super::host::Host;
+use super::operation::OperationResult;
 use crate::types::process::Program;
 use crate::types::record_channel::RecordChannel;
 use rustix::process::Signal;
@@ -66,7 +66,7 @@ async fn wait_for_final_wal(program: &Program, host: Option<&Host>) {
 }
 
 /// Shuts a primary down, and returns as soon as its replicas have all WAL. [`finish_shutdown`] must follow.
-pub(super) async fn hand_over_wal(program: &Program, host: &Host, deadline: Duration) -> Attempt<()> {
+pub(super) async fn hand_over_wal(program: &Program, host: &Host, deadline: Duration) -> OperationResult<()> {
     tokio::select! {
         () = shut_down(program, None, deadline) => program.kill_leftovers().await,
         () = wait_for_final_wal(program, Some(host)) => Ok(()),
@@ -79,7 +79,7 @@ pub(super) async fn finish_shutdown(
     host: &Host,
     channel: &mut RecordChannel,
     is_promoted_again: bool,
-) -> Attempt<()> {
+) -> OperationResult<()> {
     let cut_archiving_short = async {
         while !is_promoted_again
             && channel.current_view().is_none_or(|view| view.record.primary == Some(view.me))

@@ -1,9 +1,9 @@
 //! The replication slots: one for each replica on the primary, and one on every instance for the WAL that a rewind or
 //! the archive may still need. `max_slot_wal_keep_size` limits all of them.
 
-use super::attempt::Attempt;
 use super::connection::Connection;
 use super::names;
+use super::operation::OperationResult;
 use super::server::Server;
 use resource_api::replication::ReplicationView;
 
@@ -11,7 +11,7 @@ pub(super) const RETENTION_SLOT: &str = "steadfast_retention";
 const IS_REPLICA_SLOT: &str = "slot_name ~ '^steadfast_[0-9]+$'";
 
 /// Creates a slot for each peer. Drops those of former peers, and those that have exceeded the retention limit.
-pub(super) async fn ensure_replica_slots(server: &mut Server, view: &ReplicationView) -> Attempt<()> {
+pub(super) async fn ensure_replica_slots(server: &mut Server, view: &ReplicationView) -> OperationResult<()> {
     let names: Vec<String> = view.peers.iter().map(|peer| names::slot_name(peer.id)).collect();
     let names = format!("'{{{}}}'::name[]", names.join(","));
     let sql = format!(
@@ -24,7 +24,10 @@ pub(super) async fn ensure_replica_slots(server: &mut Server, view: &Replication
 }
 
 /// Keeps the last feedback of a replica that has left from blocking `VACUUM`.
-pub(super) async fn release_absent_replicas(server: &mut Server, view: &ReplicationView) -> Attempt<()> {
+pub(super) async fn release_absent_replicas(
+    server: &mut Server,
+    view: &ReplicationView,
+) -> OperationResult<()> {
     let sql = format!(
         "SELECT slot_name, pg_current_wal_flush_lsn() FROM pg_replication_slots \
              WHERE {IS_REPLICA_SLOT} AND NOT active AND coalesce(xmin, catalog_xmin) IS NOT NULL"
@@ -42,13 +45,13 @@ pub(super) async fn release_absent_replicas(server: &mut Server, view: &Replicat
 }
 
 /// Drops the slots of an earlier time as primary.
-pub(super) async fn drop_replica_slots(server: &mut Server) -> Attempt<()> {
+pub(super) async fn drop_replica_slots(server: &mut Server) -> OperationResult<()> {
     let unused = format!("pg_replication_slots WHERE {IS_REPLICA_SLOT} AND NOT active");
     server.poll_rows(&format!("SELECT pg_drop_replication_slot(slot_name) FROM {unused}")).await.map(drop)
 }
 
 /// Lets the server remove the WAL before `offset`. The slot never moves back.
-pub(super) async fn retain_wal_from(server: &mut Server, offset: u64) -> Attempt<()> {
+pub(super) async fn retain_wal_from(server: &mut Server, offset: u64) -> OperationResult<()> {
     let (own, position) = (
         format!("pg_replication_slots WHERE slot_name = '{RETENTION_SLOT}'"),
         format!("'0/0'::pg_lsn + {offset}"),

@@ -3,10 +3,10 @@
 //! Each instance clones that primary and streams from it. A promotion loses nothing only if the primary has shut down
 //! cleanly and has not been started again. An instance that has merely lost its connection can tell neither.
 
-use super::attempt::Attempt;
 use super::config::CONNECTION_TIMEOUTS;
 use super::generated::{quote_option, update_file};
 use super::host::{Host, TOOL_TIMEOUT, run_tool};
+use super::operation::OperationResult;
 use super::server::Server;
 use super::spec::Source;
 use crate::types::connect::connect_to_host;
@@ -44,7 +44,7 @@ impl Source {
     }
 
     /// Fails unless a primary admits a replication connection. It may allow no other kind.
-    pub(super) async fn connect_to_primary(&self, server: &Server) -> Attempt<()> {
+    pub(super) async fn connect_to_primary(&self, server: &Server) -> OperationResult<()> {
         self.write_password(&server.host)?;
         let connection =
             format!("{} replication=true", self.connection_string(&server.host, server.node_name()));
@@ -52,7 +52,7 @@ impl Source {
         run_tool(&job, LOGIN_TIMEOUT).await.map(drop)
     }
 
-    pub(super) fn write_password(&self, host: &Host) -> Attempt<()> {
+    pub(super) fn write_password(&self, host: &Host) -> OperationResult<()> {
         let password = self.password.expose_secret().replace('\\', "\\\\").replace(':', "\\:");
         update_file(host, PASSWORD_FILE, &format!("*:*:*:*:{password}\n")).map(drop)
     }
@@ -144,7 +144,7 @@ pub(super) async fn examine_source(
 }
 
 /// Whether the last record that the standby has received is a shutdown checkpoint, and has been replayed.
-async fn ends_with_shutdown(server: &mut Server) -> Attempt<bool> {
+async fn ends_with_shutdown(server: &mut Server) -> OperationResult<bool> {
     // The restartpoint makes the control file name the last checkpoint that was replayed.
     let sql = "CHECKPOINT; SELECT timeline_id, checkpoint_lsn, pg_last_wal_replay_lsn(), \
                    pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn() FROM pg_control_checkpoint()";

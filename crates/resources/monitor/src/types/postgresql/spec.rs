@@ -1,6 +1,6 @@
 //! The parameters of a `postgresql` resource.
 
-use super::attempt::Attempt;
+use super::operation::OperationResult;
 use super::user_config::UserConfig;
 use crate::types::params;
 use model::Secret;
@@ -37,7 +37,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    fn from_instance(instance: &Instance) -> Attempt<Option<Self>> {
+    fn from_instance(instance: &Instance) -> OperationResult<Option<Self>> {
         let servers: Vec<PostgresqlServer> = parse_list(instance, "source")?;
         let line = |name: &str, text: &str| match text.contains(char::is_control) {
             true => Err(params::invalid_parameter(name, "must be one line")),
@@ -55,7 +55,7 @@ impl Source {
 fn parse_list<T: std::str::FromStr<Err: std::fmt::Display>>(
     instance: &Instance,
     name: &str,
-) -> Attempt<Vec<T>> {
+) -> OperationResult<Vec<T>> {
     let parse = |text: &String| {
         text.parse().map_err(|error| params::invalid_parameter(name, &format!("has `{text}`, which {error}")))
     };
@@ -63,7 +63,7 @@ fn parse_list<T: std::str::FromStr<Err: std::fmt::Display>>(
 }
 
 impl Spec {
-    pub(super) fn from_instance(instance: &Instance) -> Attempt<Self> {
+    pub(super) fn from_instance(instance: &Instance) -> OperationResult<Self> {
         let absolute = |name: &str, text: &str| match PathBuf::from(text) {
             path if path.is_absolute() && path.file_name().is_some() && !text.contains(char::is_control) => {
                 // The server removes a trailing slash, and would report the difference as a pending restart.

@@ -1,9 +1,9 @@
 //! Configures whom a standby follows, and reads its status.
 
-use super::attempt::Attempt;
 use super::children::StartupWatch;
 use super::config::{self, BLOCKED_NAME, RoleSettings};
 use super::logical_slots::{SYNC_SETTINGS, subscriber_wait};
+use super::operation::OperationResult;
 use super::server::Server;
 use super::{names, tls};
 use model::stored::LogPosition;
@@ -40,7 +40,7 @@ pub(super) fn find_upstream(server: &Server, view: &ReplicationView) -> Option<U
 }
 
 /// The primary that a previous monitor has connected the standby to.
-pub(super) async fn read_upstream(server: &mut Server) -> Attempt<Option<Upstream>> {
+pub(super) async fn read_upstream(server: &mut Server) -> OperationResult<Option<Upstream>> {
     let configured = server.query_row("SHOW primary_conninfo").await?;
     let connection = tls::without_options(configured.text_at(0));
     Ok((!connection.is_empty()).then(|| Upstream(connection.to_owned())))
@@ -79,7 +79,10 @@ pub(super) fn standby_settings(
     settings
 }
 
-pub(super) async fn read_status(server: &mut Server, startup: &mut StartupWatch) -> Attempt<StandbyStatus> {
+pub(super) async fn read_status(
+    server: &mut Server,
+    startup: &mut StartupWatch,
+) -> OperationResult<StandbyStatus> {
     let status = server.poll_row(STATUS_QUERY).await?;
     let stream = (status.text_at(4) == "streaming")
         .then(|| Stream { timeline: status.number_at(5), primary_end: status.number_at(6) });
@@ -97,7 +100,10 @@ pub(super) async fn read_status(server: &mut Server, startup: &mut StartupWatch)
 
 /// The end of a standby's WAL. If the server refuses a new connection, the open session and the timeline of the `known`
 /// position suffice.
-pub(super) async fn find_position(server: &mut Server, known: Option<LogPosition>) -> Attempt<LogPosition> {
+pub(super) async fn find_position(
+    server: &mut Server,
+    known: Option<LogPosition>,
+) -> OperationResult<LogPosition> {
     match (server.identify_system().await, known) {
         (Err(_), Some(known)) => {
             let sql = "SELECT greatest(pg_last_wal_replay_lsn(), pg_last_wal_receive_lsn()) - '0/0'";

@@ -1,10 +1,10 @@
 //! Prepares a start of the server, and finds the cause of one that has failed.
 
-use super::attempt::Attempt;
 use super::data_dir::{self, Marker};
 use super::files::read_tail;
 use super::host::find_error;
 use super::minimums::{self, Minimum};
+use super::operation::OperationResult;
 use super::rollout::{Rollout, Started};
 use super::server::Server;
 use super::{access, config, generated, linked_dirs, preflight, restore, rollout, standby, start_guard};
@@ -58,7 +58,7 @@ pub(super) async fn prepare_start(
     rollout: &mut Rollout,
     view: &ReplicationView,
     options: &StartOptions,
-) -> Attempt<Job> {
+) -> OperationResult<Job> {
     server.host.access_files = None;
     preflight::check_node(&server.spec, &server.host, &server.program).await?;
     access::locate_access_files(&mut server.host).await?;

@@ -3,8 +3,8 @@
 //! A replica does not verify the primary's certificate: SCRAM with channel binding proves that the other end of the TLS
 //! session knows the replication password, whichever certificate the administrator has installed.
 
-use super::attempt::{Attempt, failed};
 use super::generated::quote_option;
+use super::operation::{OperationResult, failed};
 use super::server::Server;
 use resource_api::replication::Peer;
 use std::path::Path;
@@ -20,14 +20,14 @@ pub(super) fn without_options(connection: &str) -> &str {
 }
 
 /// Tells the other instances whether they can insist on TLS if this one becomes their primary.
-pub(super) async fn announce_tls(server: &mut Server) -> Attempt<()> {
+pub(super) async fn announce_tls(server: &mut Server) -> OperationResult<()> {
     let setting = server.query_row("SHOW ssl").await?;
     server.attributes.announce_value(ATTRIBUTE, setting.text_at(0).to_owned());
     Ok(())
 }
 
 /// Fails if the server could not read a TLS file that `config_file` names. A reload would only log that.
-pub(super) async fn check_tls_files(server: &Server, config_file: &Path) -> Attempt<()> {
+pub(super) async fn check_tls_files(server: &Server, config_file: &Path) -> OperationResult<()> {
     if server.read_setting(config_file, "ssl").await? != "on" {
         return Ok(());
     }

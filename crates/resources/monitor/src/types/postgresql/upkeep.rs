@@ -1,8 +1,8 @@
 //! The periodic maintenance of a server that accepts connections, and the state that it needs between its runs.
 
-use super::attempt::{Attempt, failed};
 use super::control_data::ControlData;
 use super::logical_slots::LogicalSlots;
+use super::operation::{OperationResult, failed};
 use super::physical_slots::PhysicalSlots;
 use super::primary::Primary;
 use super::probe::ServiceProbe;
@@ -78,7 +78,11 @@ impl Upkeep {
         findings
     }
 
-    async fn end_outdated_sessions(&mut self, server: &mut Server, view: &ReplicationView) -> Attempt<()> {
+    async fn end_outdated_sessions(
+        &mut self,
+        server: &mut Server,
+        view: &ReplicationView,
+    ) -> OperationResult<()> {
         if self.has_outdated_sessions {
             roles::end_outdated_sessions(server, view).await?;
             self.has_outdated_sessions = false;
@@ -93,7 +97,7 @@ impl Upkeep {
         channel: &RecordChannel,
         durable_offset: Option<u64>,
         findings: &mut Findings,
-    ) -> Attempt<()> {
+    ) -> OperationResult<()> {
         let results = [
             self.primary
                 .maintain_server(server, view, channel, &mut self.logical_slots, durable_offset)
@@ -111,7 +115,7 @@ impl Upkeep {
         view: &ReplicationView,
         own: &StandbyDuty,
         findings: &mut Findings,
-    ) -> Attempt<()> {
+    ) -> OperationResult<()> {
         slots::drop_replica_slots(server).await?;
         commits::reset_overrides(server, &mut false).await?;
         self.logical_slots.follow_logical_slots(server, view, own.is_streaming).await?;
