@@ -8,7 +8,8 @@
 //! A request is sent on the first network that appears healthy. If no response arrives within that network's share of
 //! the timeout, the link is marked suspect and the request is resent on the next network. Losing one of two networks
 //! thus costs only part of one request's timeout. Resending is safe: Raft messages are idempotent, and a write carries
-//! an id by which duplicates are detected.
+//! an id by which duplicates are detected. A Raft message still accepts the response on the first network, because its
+//! timeout is short, and a busy peer would be equally late on the next one.
 
 pub mod path_probe;
 pub mod refusal;
@@ -36,6 +37,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 /// The size limit of a peer's response: the snapshot size limit plus a margin.
@@ -227,6 +229,7 @@ impl Links {
             (suspect, !is_healthy(*index), *index)
         });
         let mut failure = CallError::NoAddress;
+        let (late_sender, mut late_responses) = mpsc::channel(1);
         for (tried, (_, endpoint)) in paths.iter().enumerate() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -236,9 +239,13 @@ impl Links {
             let share = (left / paths_left).max(ATTEMPT_TIMEOUT_MIN).min(left);
             let keeps_connection = path == RAFT.path && share < LATE_RESPONSE_MAX;
             let attempt = async {
-                match keeps_connection {
-                    true => self.call_detached(&membership, to, *endpoint, body.clone(), share).await,
-                    false => self.call_endpoint(&membership, to, *endpoint, path, body.clone(), left).await,
+                if !keeps_connection {
+                    return self.call_endpoint(&membership, to, *endpoint, path, body.clone(), left).await;
+                }
+                let call = self.call_detached(&membership, to, *endpoint, body.clone(), share, &late_sender);
+                tokio::select! {
+                    response = call => response,
+                    Some(response) = late_responses.recv() => Ok(response),
                 }
             };
             let response = tokio::time::timeout(share, attempt).await;
@@ -257,7 +264,8 @@ impl Links {
     }
 
     /// Sends a Raft message in a task that outlives the caller's timeout, so that a late response keeps its connection.
-    /// Otherwise each late heartbeat would cost a TLS handshake, and a brief overload would sustain itself.
+    /// Otherwise each late heartbeat would cost a TLS handshake, and a brief overload would sustain itself. A successful
+    /// response is also sent to `responses`, for a caller that has begun its next attempt.
     async fn call_detached(
         &self,
         membership: &Arc<Membership>,
@@ -265,12 +273,18 @@ impl Links {
         endpoint: Endpoint,
         body: Bytes,
         timeout: Duration,
+        responses: &mpsc::Sender<Bytes>,
     ) -> Result<Bytes, CallError> {
         let (links, membership, to) = (self.clone(), membership.clone(), to.clone());
+        let responses = responses.clone();
         let limit = (timeout * LATE_RESPONSE_FACTOR).min(LATE_RESPONSE_MAX);
         let task = tokio::spawn(async move {
             let call = links.call_endpoint(&membership, &to, endpoint, RAFT.path, body, limit);
             let response = tokio::time::timeout(limit, call).await;
+            if let Ok(Ok(body)) = &response {
+                // Fails if the caller has returned, or already has a response.
+                let _ = responses.try_send(body.clone());
+            }
             response.inspect_err(|_| membership.with_link((to.id, endpoint), |link| link.idle.clear())).ok()
         });
         task.await.ok().flatten().unwrap_or_else(|| Err(timeout_error(endpoint, limit)))
@@ -414,16 +428,4 @@ fn timeout_error(endpoint: Endpoint, timeout: Duration) -> CallError {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn source_address_is_on_destination_network() {
-        let own: Vec<IpAddr> = ["10.99.0.1", "10.99.1.1", "fd99::1"].map(|ip| ip.parse().unwrap()).into();
-        let from = |to: &str| source_address_for(&own, to.parse().unwrap()).map(|ip| ip.to_string());
-        assert_eq!(from("10.99.0.2").as_deref(), Some("10.99.0.1"));
-        assert_eq!(from("10.99.1.2").as_deref(), Some("10.99.1.1"));
-        assert_eq!(from("fd99::2").as_deref(), Some("fd99::1"));
-        assert_eq!(from("127.0.0.1"), None);
-    }
-}
+mod tests;
