@@ -22,7 +22,6 @@ use disk::{Disk, PendingEvent};
 use events::Draft;
 use model::stored::EventRecord;
 use model::{NodeName, Revision, Timestamp};
-use nonpoison::Mutex;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,7 +52,7 @@ pub struct EventLog {
     pub mask: NodeMask,
     queue: SyncSender<Message>,
     lost: Arc<AtomicU64>,
-    disk: Arc<Mutex<Disk>>,
+    disk: Arc<Disk>,
     live: broadcast::Sender<EventRecord>,
 }
 
@@ -78,7 +77,7 @@ impl EventLog {
 
     fn open_with(path: &Path, node: NodeName, forward: fn(&EventRecord)) -> Result<Self, redb::Error> {
         let (disk, opening_events) = disk::open(path)?;
-        let disk = Arc::new(Mutex::new(disk));
+        let disk = Arc::new(disk);
         let (queue, messages) = sync_channel(PENDING_EVENTS_MAX);
         let (live, _) = broadcast::channel(1_024);
         let log = Self { mask: NodeMask::unknown(), queue, lost: Arc::default(), disk, live };
@@ -86,8 +85,9 @@ impl EventLog {
         std::thread::Builder::new()
             .name("event-log".to_owned())
             .spawn(move || {
-                // Database snapshots wait for this thread. The daemon reports it if the kernel denies the priority.
-                let _ = scheduling::make_real_time();
+                // Database snapshots wait for this thread, but the events of a large edit must not delay heartbeats. The
+                // daemon reports it if the kernel denies the priority.
+                let _ = scheduling::make_low_real_time();
                 writer.run(&messages);
             })
             .map_err(redb::Error::Io)?;
@@ -137,7 +137,7 @@ impl EventLog {
         limit: usize,
         filter: impl Fn(&EventRecord) -> bool,
     ) -> Result<Vec<EventRecord>, redb::Error> {
-        let reader = self.disk.lock().reader();
+        let reader = self.disk.reader();
         let mask = self.mask.current();
         // Masking comes first, so that a search cannot confirm a guessed secret.
         disk::query(&reader, after, limit, |event| {
@@ -151,7 +151,7 @@ impl EventLog {
     /// Closes the file, so that the next write fails and reopens it.
     #[cfg(test)]
     pub(crate) fn close_file(&self) {
-        self.disk.lock().close();
+        self.disk.close();
     }
 
     /// Subscribes to events as they are written. A receiver that lags is told how many events it missed.
@@ -214,10 +214,9 @@ impl Writer {
         for event in waiting.iter_mut().filter(|_| mask.is_known()) {
             mask.apply_to_event_fields(&mut event.draft.fields);
         }
-        let mut disk = self.log.disk.lock();
+        let disk = &self.log.disk;
         match disk.append(&self.node, waiting) {
             Ok(records) => {
-                drop(disk);
                 waiting.clear();
                 for record in records {
                     (self.forward)(&record);
@@ -247,6 +246,27 @@ mod tests {
 
     fn node() -> NodeName {
         NodeName::new("n1").unwrap()
+    }
+
+    #[tokio::test]
+    async fn query_does_not_wait_for_a_stalled_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = EventLog::open(&dir.path().join("events.redb"), node()).unwrap();
+        log.raise(started());
+        assert!(log.flush().await);
+        let database = log.disk.reader().unwrap();
+        let (blocker, handles) = (database.begin_write().unwrap(), Arc::strong_count(&database));
+        log.raise(started());
+        let (reader, (sender, results)) = (log.clone(), sync_channel(1));
+        std::thread::spawn(move || {
+            // The writer takes its own handle, and then waits for the open transaction.
+            while Arc::strong_count(&database) == handles {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            sender.send(reader.query(0, 9, |_| true).unwrap().len())
+        });
+        assert_eq!(results.recv_timeout(Duration::from_secs(60)), Ok(1));
+        drop(blocker);
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@ use crate::auxiliary_database::{self, DamagedFile};
 use events::Draft;
 use model::stored::EventRecord;
 use model::{NodeName, Timestamp};
+use nonpoison::Mutex;
 use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +24,8 @@ pub(super) struct PendingEvent {
 
 pub(super) struct Disk {
     path: PathBuf,
-    database: Option<Arc<Database>>,
+    /// Not locked during a write, because the thread that sends heartbeats reads the log.
+    database: Mutex<Option<Arc<Database>>>,
 }
 
 fn open_file(path: &Path) -> Result<Database, redb::Error> {
@@ -46,7 +48,7 @@ pub(super) fn open(path: &Path) -> Result<(Disk, Vec<Draft>), redb::Error> {
     {
         opening_events.push(events::UncleanStop { last_seq: last.seq }.into());
     }
-    Ok((Disk { path: path.to_owned(), database: Some(database) }, opening_events))
+    Ok((Disk { path: path.to_owned(), database: Mutex::new(Some(database)) }, opening_events))
 }
 
 fn last_event(database: &Database) -> Result<Option<EventRecord>, redb::Error> {
@@ -55,30 +57,31 @@ fn last_event(database: &Database) -> Result<Option<EventRecord>, redb::Error> {
 }
 
 impl Disk {
-    /// Returns a read handle that does not block the writer.
+    /// Returns a handle, without waiting for a write.
     pub(super) fn reader(&self) -> Option<Arc<Database>> {
-        self.database.clone()
+        self.database.lock().clone()
     }
 
     #[cfg(test)]
-    pub(super) fn close(&mut self) {
-        self.database = None;
+    pub(super) fn close(&self) {
+        *self.database.lock() = None;
     }
 
-    /// Reopens the file, which redb requires after a failed write.
-    pub(super) fn reopen(&mut self) -> Result<(), redb::Error> {
-        self.database = None;
-        self.database = Some(Arc::new(open_file(&self.path)?));
+    /// Reopens the file, which redb requires after a failed write. Readers wait, so that they see no empty log.
+    pub(super) fn reopen(&self) -> Result<(), redb::Error> {
+        let mut database = self.database.lock();
+        *database = None;
+        *database = Some(Arc::new(open_file(&self.path)?));
         Ok(())
     }
 
     /// Assigns sequence numbers to the events, and writes them atomically.
     pub(super) fn append(
-        &mut self,
+        &self,
         node: &NodeName,
         waiting: &[PendingEvent],
     ) -> Result<Vec<EventRecord>, redb::Error> {
-        let Some(database) = &self.database else {
+        let Some(database) = self.reader() else {
             return Err(redb::Error::PreviousIo);
         };
         let mut records = Vec::new();
