@@ -21,6 +21,7 @@
 
 mod acknowledged;
 mod aligned_runtime;
+mod busy_grace;
 mod campaigns;
 mod committer;
 mod disk;

@@ -78,6 +78,10 @@ const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(150
 /// The time that systemd is asked to wait after each sign of progress. Longer than [`SHUTDOWN_TIMEOUT`].
 const SYSTEMD_EXTENSION_US: u32 = 180_000_000;
 
+/// A busy worker polls its sockets and timers after this many tasks. With thousands of groups a task takes milliseconds,
+/// and Tokio's default of 61 would leave a heartbeat unread for longer than its timeout.
+const TASKS_PER_IO_POLL: u32 = 7;
+
 /// Runs the daemon until SIGTERM or SIGINT.
 pub fn run(config_file: &Path) -> ExitCode {
     api_server::init_logging();
@@ -106,6 +110,7 @@ fn runtime_builder() -> tokio::runtime::Builder {
         // A single worker also makes a hang visible: with a second thread still sending heartbeats, a node that
         // does no other work would appear healthy.
         .worker_threads(1)
+        .event_interval(TASKS_PER_IO_POLL)
         .max_blocking_threads(16)
         .on_thread_start(|| {
             // If the kernel refuses, `serve` raises an event.

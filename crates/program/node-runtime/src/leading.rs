@@ -5,10 +5,11 @@
 //!
 //! * `concerns`: events for conditions that the cluster cannot resolve.
 //! * `fencing`: powering off lost nodes.
-//! * `steps`: the requests to the database and the nodes.
+//! * `steps`: the requests to the database and the nodes. `pacing`: the rate of large writes.
 
 pub mod concerns;
 pub mod fencing;
+mod pacing;
 mod steps;
 
 use crate::leader_state::{LeaderState, Received};
@@ -43,10 +44,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(400);
 /// costs more than an order, so with hundreds of groups to start the requests queue for the open connections.
 const CONCURRENT_ORDERS_MAX: usize = 4;
 
-/// The maximum number of batches of new owners that are being written. A node applies all that are committed together
-/// without a pause for heartbeats.
-const CONCURRENT_ASSIGNMENTS_MAX: usize = 10;
-
 /// Makes and executes the leader's plans.
 pub struct PlanExecution {
     node: Arc<LocalMember>,
@@ -59,7 +56,7 @@ pub struct PlanExecution {
     order_permits: Mutex<BTreeMap<NodeId, Arc<Semaphore>>>,
     /// Counts the steps that are being written into the database.
     writes_in_flight: AtomicUsize,
-    assignment_permits: Semaphore,
+    large_writes: pacing::WritePacer,
 }
 
 /// Runs the leader loop on its own thread. The loop is idle while this node is not the leader.
@@ -218,7 +215,7 @@ impl PlanExecution {
             planning: planning.clone(),
             order_permits: Mutex::default(),
             writes_in_flight: AtomicUsize::default(),
-            assignment_permits: Semaphore::new(CONCURRENT_ASSIGNMENTS_MAX),
+            large_writes: pacing::WritePacer::default(),
         })
     }
 

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::engine::{EngineSettings, MembershipChangeError, ProposeError, RaftStatus, Role, TransferError};
 
+mod large_changes;
 mod leases;
 mod restored;
 mod stalls;

@@ -6,6 +6,7 @@ use super::lifecycle::Phase;
 use super::local_group::LocalGroup;
 use super::local_resource::{LocalResource, resource_id};
 use super::standby_checks::has_periodic_check;
+use crate::observation::ServiceKind;
 use crate::protection::GateScope;
 use model::{GroupName, ResourceName, TypeName};
 use planner::State;
@@ -31,7 +32,7 @@ pub(super) struct Groups {
     outdated: BTreeSet<GroupName>,
     /// Includes every group that has a virtual IP.
     with_addresses: BTreeSet<GroupName>,
-    /// Includes every group that has a service or a systemd unit.
+    /// Includes every group that has a service, a systemd unit or gated processes.
     with_services: BTreeSet<GroupName>,
 }
 
@@ -155,7 +156,8 @@ impl Groups {
         if kind.facts().gate == GateScope::Address {
             self.with_addresses.insert(group.clone());
         }
-        if kind.facts().is_service || kind.unit().is_some() {
+        let has_processes = matches!(kind.facts().gate, GateScope::Processes | GateScope::Unit);
+        if has_processes || kind.facts().is_service || kind.unit().is_some() {
             self.with_services.insert(group.clone());
         }
     }
@@ -191,6 +193,10 @@ impl Groups {
         }
         if self.ungated.contains(group) && !is_open_without_gates(local) {
             return Err(format!("the index of ungated groups is outdated for group {group}"));
+        }
+        let is_observed = local.resources.values().any(|it| ServiceKind::from_spec(&it.spec).is_some());
+        if is_observed && !self.with_services.contains(group) {
+            return Err(format!("group {group} has a service, but is not observed"));
         }
         if needs_polling(local) && !self.polled.contains(group) {
             return Err(format!("group {group} has periodic work, but is not polled"));

@@ -56,7 +56,7 @@ pub(super) fn find_unavailability(local: &LocalGroup) -> Option<(&ResourceName, 
 /// The observed services that may run in the open groups.
 pub(super) fn list_running_services(groups: &Groups) -> Vec<RunningService> {
     let mut services = Vec::new();
-    for local in groups.open() {
+    for local in groups.with_services().filter(|local| !local.phase().is_closed()) {
         let has_primaries = local.has_primaries();
         for (name, resource) in local.resources.iter().filter(|(_, resource)| resource.state().may_run()) {
             let Some(kind) = ServiceKind::from_spec(&resource.spec) else { continue };

@@ -85,7 +85,7 @@ impl<R: AsyncRuntime> Engine<R> {
             None => KeepaliveTick { is_quiescent, ..KeepaliveTick::default() },
         };
         drop(state);
-        if due.round && !self.0.peers.quorum.must_stay_silent(term) {
+        if due.round && !self.0.peers.quorum.must_stay_silent(term, &self.state()) {
             let quorum_age = self.0.peers.quorum.age_as_leader().unwrap_or(now);
             let quorum_age_ms = u64::try_from(quorum_age.as_millis()).unwrap_or(u64::MAX);
             let sent_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);

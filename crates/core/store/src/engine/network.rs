@@ -205,7 +205,7 @@ impl<R: AsyncRuntime> Link<R> {
         message: Vec<u8>,
         timeout: Duration,
     ) -> Result<PeerResponse<R>, RPCError<Types<R>>> {
-        if self.quorum.must_stay_silent(term) {
+        if self.quorum.must_stay_silent(term, &self.audience.applied()) {
             return Err(RPCError::Unreachable(Unreachable::from_string("paused after quorum loss")));
         }
         let response = self.exchange(message, timeout).await?;

@@ -7,14 +7,16 @@
 //! A leader that has lost its quorum alternates between periods of silence and periods of sending. Otherwise, followers
 //! that still receive its messages would follow it indefinitely and never vote for another candidate. For a leader that
 //! never had a quorum, the time is measured from its first message. After a stall of the machine, it is measured from
-//! the end of the stall (`stall.rs`).
+//! the end of the stall (`stall.rs`). After a large change, the leader waits longer (`busy_grace.rs`).
 
+use super::busy_grace::BusyGrace;
 use super::campaigns::CampaignTracker;
 use super::keepalive::Sessions;
 use super::settings::EngineSettings;
 use super::stall::StallDetector;
 use super::types::Types;
 use model::NodeId;
+use model::stored::ClusterState;
 use nonpoison::Mutex;
 use openraft::alias::{InstantOf, WatchReceiverOf};
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
@@ -43,6 +45,7 @@ pub(crate) struct QuorumTracker<R: AsyncRuntime> {
     /// The index of the first uncommitted entry, and the time at which it was first observed as such.
     uncommitted: Mutex<Option<(u64, InstantOf<Types<R>>)>>,
     stalls: Arc<StallDetector<R>>,
+    busy_grace: Mutex<BusyGrace>,
     pub(crate) campaigns: CampaignTracker<R>,
     /// The keepalive rounds, which count toward the quorum like Raft heartbeats.
     pub(crate) keepalives: Sessions<R>,
@@ -68,6 +71,7 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
             no_quorum_since: Mutex::default(),
             uncommitted: Mutex::default(),
             stalls: StallDetector::start(settings),
+            busy_grace: Mutex::default(),
             campaigns: CampaignTracker::new(settings),
             keepalives: Sessions::new(),
         })
@@ -148,10 +152,12 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
 
     /// Returns whether this node, as the leader of `term`, has lost its quorum and is in a period of silence. Called
     /// before each message is sent.
-    pub(crate) fn must_stay_silent(&self, term: u64) -> bool {
+    pub(crate) fn must_stay_silent(&self, term: u64, applied: &ClusterState) -> bool {
         let age = self.time_without_quorum(self.age_as_leader(), term);
         let awake = self.stalls.time_since_stall().map_or(age, |ago| ago.min(age));
-        let since_loss = awake.checked_sub(self.lease);
+        let grace =
+            self.busy_grace.lock().update(self.campaigns.now(), applied.revision, applied.spec.groups.len());
+        let since_loss = awake.checked_sub(self.lease + grace);
         since_loss
             .is_some_and(|time| (time.as_millis() / self.silence_period.as_millis().max(1)).is_multiple_of(2))
     }

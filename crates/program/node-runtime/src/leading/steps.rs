@@ -21,8 +21,11 @@ pub(super) struct StepDispatcher {
     pub(super) runtime: Handle,
 }
 
-/// The maximum number of group assignments in one command. A thousand at once would delay heartbeats.
-const OWNER_BATCH_MAX: usize = 250;
+/// The maximum number of group assignments in one command. A node applies them without a pause for heartbeats.
+const OWNER_BATCH_MAX: usize = 500;
+
+/// A smaller batch is not paced, so that the takeover of a few groups does not wait for a large edit.
+const PACED_BATCH_MIN: usize = 100;
 
 /// The maximum number of orders in one request.
 const ORDER_BATCH_MAX: usize = 100;
@@ -79,7 +82,10 @@ async fn assign_groups(executor: Arc<PlanExecution>, owners: Vec<(RequestKey, Ne
     let mut seen = BTreeSet::new();
     let (first, others): (Vec<_>, Vec<_>) =
         owners.into_iter().partition(|(_, owner)| seen.insert((owner.group.clone(), owner.if_generation)));
-    let mut results = write_assignments(&executor, first).await;
+    let mut results = match first.len() {
+        PACED_BATCH_MIN.. => executor.large_writes.run(write_assignments(&executor, first)).await,
+        _ => write_assignments(&executor, first).await,
+    };
     results.extend(others.into_iter().map(|(key, _)| (key, StepResult::Refused)));
     queue_step_results(&executor.leading, results);
 }
@@ -90,7 +96,6 @@ async fn write_assignments(
     owners: Vec<(RequestKey, NewOwner)>,
 ) -> Vec<(RequestKey, StepResult)> {
     if owners.len() > 1 {
-        let _permit = executor.assignment_permits.acquire().await;
         let all = owners.iter().map(|(_, owner)| owner.clone()).collect();
         let result = write(executor, Command::OwnAll { owners: all }).await;
         if !matches!(result, StepResult::Refused) {

@@ -15,7 +15,7 @@ fn ms(ms: u64) -> Duration {
 }
 
 /// The timers of the default profile.
-fn default_profile() -> EngineSettings {
+pub(super) fn default_profile() -> EngineSettings {
     EngineSettings {
         snapshot_every: 25,
         retained_log_entries: 8,
@@ -36,7 +36,7 @@ async fn stall_once(span: Duration) {
 }
 
 /// Returns the term and the leader according to each node.
-fn terms_and_leaders(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
+pub(super) fn terms_and_leaders(simulation: &Simulation) -> Vec<(u64, Option<NodeId>)> {
     let status = |(_, process): (NodeId, crate::simulation::Process)| process.engine.raft_status();
     simulation.processes().into_iter().map(status).map(|status| (status.term, status.leader)).collect()
 }

@@ -168,8 +168,15 @@ pub(super) async fn handle_progress_query(
 async fn evaluate_locally(api: &ConfigState, query: ProgressQuery) -> Result<Vec<Progress>, Problem> {
     let (reports, _) = api.leading.runtime_reports();
     let state = api.node.state()?;
-    let reports = reports.with_configured_names(&state);
-    let view = planning::view::build_view(&api.planning, &state, &reports);
+    let sources = api.planning.clone();
+    // The view takes locks of real-time threads, so it cannot be built at the normal priority of the plan.
+    let inputs = scheduling::run_at_low_real_time(move || {
+        let reports = reports.with_configured_names(&state);
+        let view = planning::view::build_view(&sources, &state, &reports);
+        (state, reports, view)
+    });
+    let (state, reports, view) =
+        inputs.await.map_err(|error| internal("could not build the planner's view", &error))?;
     compute::run_short(move || {
         query.evaluate(&state, &reports, &view, &planning::plan_blocking(&state, &view))
     })

@@ -35,13 +35,17 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     drop(stop);
     let pause = observer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     let unanswered = outage(&referee.end());
-    let count_rejections = |index| hosts.count_in_log(index, "the cluster database rejected a step");
     #[expect(clippy::cast_precision_loss, reason = "there are some thousands at most")]
-    let rejections = (0..MEMBERS).map(count_rejections).sum::<usize>() as f64;
+    let count_in_logs =
+        |text| (0..MEMBERS).map(|index| hosts.count_in_log(index, text)).sum::<usize>() as f64;
+    let rejections = count_in_logs("the cluster database rejected a step");
+    // The first election has formed the cluster.
+    let elections = count_in_logs("is now the cluster leader") - 1.0;
     Ok(vec![
         Figure::time(format!("{ADDED_GROUPS} more groups online"), online),
         Figure::time("unanswered probes of the running group", unanswered).against(Target::AtMost(0.0)),
         Figure::time("longest pause of an ordinary thread", pause).against(Target::AtMost(PAUSE_MS_MAX)),
+        Figure::number("elections", elections, "").against(Target::AtMost(0.0)),
         Figure::number("rejected assignments", rejections, "").against(Target::AtMost(0.0)),
     ])
 }
