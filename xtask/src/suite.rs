@@ -37,8 +37,8 @@ const DEBIAN_13_ROOT: &str = "STEADFAST_DEBIAN_13";
 /// The end-to-end tests that read [`DEBIAN_13_ROOT`].
 const MIXED_DISTRIBUTIONS_MODULE: &str = "mixed_distributions";
 
-/// The crates with seeded tests, and the word in the names of those tests.
-const SEEDED_TESTS: [&str; 7] = ["--package", "sim", "--package", "lease", "--package", "planner", "seeds"];
+/// The word in the names of seeded tests. Selecting their crates would change the features, and cause another build.
+const SEEDED_TESTS: &str = "seeds";
 
 /// Seeds in one round of `test --long`: a few minutes on two CPUs.
 const SEEDS_PER_ROUND: u64 = 200;
@@ -115,7 +115,7 @@ pub(crate) fn run_new_seeds(args: &[&str]) -> Result<(), Failure> {
     for from in (first..).step_by(usize::try_from(SEEDS_PER_ROUND).unwrap_or(usize::MAX)) {
         let seeds = format!("{from}..{}", from.saturating_add(SEEDS_PER_ROUND));
         eprintln!("seeds {seeds}; press Ctrl-C to stop");
-        run_tests(Tier::Full, &SEEDED_TESTS, vec![("STEADFAST_SEEDS", seeds.into())])?;
+        run_tests(Tier::Full, &[SEEDED_TESTS], vec![("STEADFAST_SEEDS", seeds.into())])?;
     }
     Ok(())
 }

@@ -6,20 +6,21 @@ use std::process::Command;
 /// Set for the child process, which prints its traces instead of comparing them.
 const CHILD_VARIABLE: &str = "STEADFAST_SIM_PRINT_TRACES";
 
-fn traces() -> Vec<String> {
-    let trace = |(index, scenario)| run(scenario, 1_000 + index as u64, None, false).trace;
-    SCENARIOS.iter().enumerate().map(trace).collect()
+fn trace_of(scenario: usize) -> String {
+    run(&SCENARIOS[scenario], 1_000 + scenario as u64, None, false).trace
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn same_seed_gives_same_trace_in_every_process() {
-    let here = traces();
     if std::env::var_os(CHILD_VARIABLE).is_some() {
-        println!("traces: {}", here.join(" "));
+        // The reverse order shows that no run depends on an earlier one in its process.
+        let mut traces: Vec<_> = (0..SCENARIOS.len()).rev().map(trace_of).collect();
+        traces.reverse();
+        println!("traces: {}", traces.join(" "));
         return;
     }
-    assert_eq!(here, traces(), "the traces differ within one process");
+    let here: Vec<_> = (0..SCENARIOS.len()).map(trace_of).collect();
     // Another process has different addresses, hash seeds and threads.
     let program = std::env::current_exe().unwrap();
     let test = "tests::determinism::same_seed_gives_same_trace_in_every_process";

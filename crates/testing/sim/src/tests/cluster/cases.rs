@@ -70,10 +70,12 @@ fn healthy_cluster_leaves_online_resources_alone() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn trace_is_determined_by_seed() {
+    let mut previous_trace = None;
     for seed in 0..8 {
         let first = run(seed, Mutation::None);
         assert_eq!(first, run(seed, Mutation::None), "seed {seed}");
-        assert_ne!(first.trace, run(seed + 1, Mutation::None).trace);
+        assert_ne!(previous_trace.as_ref(), Some(&first.trace), "seed {seed}");
+        previous_trace = Some(first.trace);
     }
 }
 
