@@ -74,6 +74,8 @@ struct Run<'a> {
     last_action: Duration,
     /// The end of the latest episode in which the test made a resource fail.
     last_resource_failure: Option<Duration>,
+    /// When a node last reported an unstable resource.
+    last_instability: Option<Duration>,
 
     /// The latest responses; a node that did not respond is absent.
     statuses: BTreeMap<HostId, Status>,
@@ -157,6 +159,7 @@ impl<'a> Run<'a> {
             episode: Episode::default(),
             last_action: timeline.now(),
             last_resource_failure: None,
+            last_instability: None,
             statuses: BTreeMap::new(),
             statuses_polled: Duration::ZERO,
             last_seen_write: None,
@@ -243,6 +246,9 @@ impl<'a> Run<'a> {
             let requested = self.timeline.now();
             let status = if self.is_running(node) { self.cluster.status(node)? } else { None };
             let status = status.map(Status::without_instability);
+            if status.as_ref().is_some_and(|status| status.has_unstable_resource) {
+                self.last_instability = Some(requested);
+            }
             let text = |status: Option<&Status>| {
                 status.map_or_else(|| "no response".to_owned(), ToString::to_string)
             };

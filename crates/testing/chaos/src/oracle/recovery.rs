@@ -112,6 +112,13 @@ pub(crate) fn find_problem(topology: Topology, statuses: &BTreeMap<HostId, Statu
     })
 }
 
+/// The arguments of the command that an alarm advises because the group has recently failed on its successor.
+pub(crate) fn find_clear_command(status: &Status) -> Option<&str> {
+    let alarm = status.alarms.iter().find(|alarm| alarm.text.contains("has recently failed on that node"))?;
+    let mut commands = alarm.text.split('`').filter_map(|quoted| quoted.strip_prefix("steadfast "));
+    commands.find(|command| command.starts_with("resource clear "))
+}
+
 fn problem_in(status: &Status) -> Option<String> {
     if !status.is_quorate() {
         return Some(format!("the phase {}", status.membership.phase));
@@ -162,6 +169,17 @@ mod tests {
                 "{first_failure:?}"
             );
         }
+    }
+
+    #[test]
+    fn failures_are_cleared_only_for_a_successor_that_has_failed() {
+        let status =
+            |cause| Status::healthy("n1").with_alarm(&format!("{cause}; `steadfast resource clear web/app`"));
+        assert_eq!(
+            find_clear_command(&status("the group has recently failed on that node")),
+            Some("resource clear web/app")
+        );
+        assert_eq!(find_clear_command(&status("group web is down")), None);
     }
 
     #[test]

@@ -30,6 +30,9 @@ const EFFECT_DELAY: Duration = Duration::from_secs(4);
 /// How long a resource may count as unstable after its last failure (docs/failures.md).
 const INSTABILITY_TIME_MAX: Duration = Duration::from_secs(600);
 
+/// The period of the default value of `restarts`.
+const RESTART_LIMIT_PERIOD: Duration = Duration::from_secs(900);
+
 /// A node's own kernel is a process of this machine, and replies to ARP only when it is scheduled.
 const OWN_KERNEL_REPLY_DELAY: Duration = Duration::from_millis(250);
 
@@ -90,6 +93,7 @@ impl Run<'_> {
                 return Ok(false);
             }
             examined = run.statuses_polled;
+            run.clear_exceeded_restart_limit();
             let (problem, lost_write) = match run.find_problem() {
                 Some(problem) => (problem, None),
                 None => match run
@@ -112,6 +116,17 @@ impl Run<'_> {
         }
         self.episode = Episode::default();
         Ok(())
+    }
+
+    /// Follows the alarm about a successor on which the test has exhausted the restarts of the service. Failed starts make
+    /// no resource unstable, and must be cleared by the cluster itself.
+    fn clear_exceeded_restart_limit(&self) {
+        if self.last_instability.is_some_and(|at| self.timeline.now() < at + RESTART_LIMIT_PERIOD)
+            && let Some(command) = self.leader().and_then(|(_, status)| recovery::find_clear_command(status))
+            && self.administer(command).is_ok()
+        {
+            self.timeline.print(format_args!("  run `steadfast {command}`, as the alarm advises"));
+        }
     }
 
     pub(super) fn find_problem(&self) -> Option<String> {

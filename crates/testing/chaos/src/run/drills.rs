@@ -1,16 +1,18 @@
-//! Breaks the service on a standby, and checks that its drill raises an alarm.
+//! Breaks the service on a standby, and checks that an alarm reports it.
 
 use std::time::Duration;
 
 use super::Run;
 use crate::error::Error;
 use crate::oracle::Violation;
+use crate::topology::Gate;
 use crate::topology::HostId;
 
 /// Invalid in HAProxy's configuration and in Python.
 const TYPO: &str = "lisen 80";
 
 const DRILL_FAILED_EVENT: u32 = 20954;
+const UNPUBLISHED_CHANGES_EVENT: u32 = 21082;
 
 const DETECTION_DEADLINE: Duration = Duration::from_secs(60);
 
@@ -24,15 +26,24 @@ impl Run<'_> {
         if self.episode.conditions.len() > 1 || self.episode.service_stopped || self.active.len() > 1 {
             return Ok(());
         }
+        // A takeover replaces an edit of a published file, so the drill uses the published version and passes.
+        let event = if self.has_files() { UNPUBLISHED_CHANGES_EVENT } else { DRILL_FAILED_EVENT };
+        if event == DRILL_FAILED_EVENT && self.cluster.gate == Gate::Nftables {
+            self.timeline.print(format_args!("  no alarm is expected, because drills need CAP_SYS_ADMIN"));
+            return Ok(());
+        }
         self.wait_until(|run| {
             let mut alarms = run.leader().into_iter().flat_map(|(_, status)| &status.alarms);
-            let is_reported = alarms.any(|it| it.event == DRILL_FAILED_EVENT && it.node == node.to_string());
+            let is_reported = alarms.any(|it| it.event == event && it.node == node.to_string());
             if !is_reported && run.timeline.now() > began + DETECTION_DEADLINE {
-                return Err(Violation::MissingAlarm(format!("no drill has found the typo on {node}")).into());
+                return Err(
+                    Violation::MissingAlarm(format!("no alarm {event} reports the typo on {node}")).into()
+                );
             }
             Ok(is_reported)
         })?;
-        self.timeline.print(format_args!("  the drill found it after {:.1?}", self.timeline.now() - began));
+        self.timeline
+            .print(format_args!("  alarm {event} reported it after {:.1?}", self.timeline.now() - began));
         Ok(())
     }
 
