@@ -112,6 +112,19 @@ impl Membership {
         let mut links = self.links.lock();
         change(links.entry(key).or_default())
     }
+
+    /// The endpoints of a member in the order in which a request tries them: suspect links last, and before them those
+    /// without heartbeats.
+    fn rank_endpoints(&self, to: &MemberHint, is_healthy: &dyn Fn(usize) -> bool) -> Vec<Endpoint> {
+        let mut endpoints: Vec<(usize, Endpoint)> = to.endpoints.iter().copied().enumerate().collect();
+        let now = Instant::now();
+        endpoints.sort_by_key(|(index, endpoint)| {
+            let suspect =
+                self.with_link((to.id, *endpoint), |link| link.suspect_until.is_some_and(|t| t > now));
+            (suspect, !is_healthy(*index), *index)
+        });
+        endpoints.into_iter().map(|(_, endpoint)| endpoint).collect()
+    }
 }
 
 struct Inner {
@@ -221,16 +234,10 @@ impl Links {
     ) -> Result<Bytes, CallError> {
         let membership = self.0.membership.read().clone();
         let deadline = Instant::now() + timeout;
-        let mut paths: Vec<(usize, Endpoint)> = to.endpoints.iter().copied().enumerate().collect();
-        let now = Instant::now();
-        paths.sort_by_key(|(index, endpoint)| {
-            let suspect =
-                membership.with_link((to.id, *endpoint), |link| link.suspect_until.is_some_and(|t| t > now));
-            (suspect, !is_healthy(*index), *index)
-        });
+        let paths = membership.rank_endpoints(to, is_healthy);
         let mut failure = CallError::NoAddress;
         let (late_sender, mut late_responses) = mpsc::channel(1);
-        for (tried, (_, endpoint)) in paths.iter().enumerate() {
+        for (tried, endpoint) in paths.iter().enumerate() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
