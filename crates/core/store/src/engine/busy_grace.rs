@@ -8,7 +8,7 @@
 use model::Revision;
 use std::time::Duration;
 
-/// The grace period for each full [`GROUPS_PER_STEP`]: about twice the time in which a slow machine configures them.
+/// The grace period for each full [`GROUPS_PER_STEP`]. A slow machine configures them in about 30 ms.
 const GRACE_PER_STEP: Duration = Duration::from_millis(100);
 
 const GROUPS_PER_STEP: usize = 1_000;
