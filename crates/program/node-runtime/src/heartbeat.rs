@@ -250,7 +250,7 @@ fn greet_peer(heartbeats: &Heartbeats, id: NodeId) {
     // The peer may have been unknown or unreachable at this node's last hello. Until it receives one, it
     // treats this node's previous incarnation as current.
     heartbeats.hellos.repeat_hello(id);
-    if large_cluster::needs_note_exchange(&heartbeats.node) {
+    if !heartbeats.node.members.is_witness(id) && large_cluster::needs_note_exchange(&heartbeats.node) {
         crate::running::notes::exchange_notes(&heartbeats.running, id);
     }
 }

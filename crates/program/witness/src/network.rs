@@ -50,6 +50,8 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         .serve(AuthorizedByConnection(HEARTBEAT_AGES), report_heartbeat_ages)
         .serve(AuthorizedByConnection(ECHO), echo_message)
         .serve(AuthorizedByConnection(RETIRE), handle_retire)
+        // A node treats a response without a problem document as a broken link, and closes its connections.
+        .fallback(api_server::problem::no_such_path)
         .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
     loop {

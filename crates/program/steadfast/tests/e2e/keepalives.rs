@@ -105,7 +105,7 @@ fn keepalives_neither_depend_on_udp_nor_hide_broken_tcp() {
 }
 
 #[test]
-#[ignore = "cargo xtask test --full"]
+#[ignore = "cargo xtask test"]
 fn witness_acknowledges_keepalives_and_elects_the_survivor() {
     let cluster = formed!(2 of 3);
     let [n1, n2, witness] = super::witness::add_witness(&cluster);
