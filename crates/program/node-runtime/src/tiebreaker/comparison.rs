@@ -7,11 +7,12 @@
 use super::settings::conflict_problem;
 use crate::member::{LocalMember, NodeEngine};
 use crate::vote_state::ACCESS_TIMEOUT;
-use api::Problem;
 use api::endpoint::PeerEndpoint;
 use api::endpoint::caller::Peer;
+use api::{Problem, ProblemKind};
 use model::NodeName;
 use model::stored::VotePlace;
+use peer_network::CallError;
 use std::time::Duration;
 
 /// The minimum interval between two comparisons by one node.
@@ -21,13 +22,33 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(60);
 pub const RAISE_VOTE_NUMBER: PeerEndpoint<Peer, VotePlace, u64> =
     PeerEndpoint::new("/peer/v1/raise-vote-number");
 
-/// Serves [`RAISE_VOTE_NUMBER`]. Fails unless this node has the same tiebreaker as the caller.
+/// Serves [`RAISE_VOTE_NUMBER`]. Fails unless this node has the same tiebreaker as the caller. Only a failed access
+/// is a [`ProblemKind::Conflict`].
 pub async fn raise_number(node: &LocalMember, expected: &VotePlace) -> Result<u64, Problem> {
     let state = node.state()?;
     let place = state.vote_place().filter(|(_, place)| place.record == expected.record);
-    let ((_, place), engine) =
-        place.zip(node.engine()).ok_or_else(|| conflict_problem("the tiebreaker has changed"))?;
+    let has_changed = || Problem::new(ProblemKind::Unavailable, "the tiebreaker has changed");
+    let ((_, place), engine) = place.zip(node.engine()).ok_or_else(has_changed)?;
     engine.raise_vote_number(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)
+}
+
+/// Fails if another node that is up reports that it cannot update the record.
+pub(super) async fn require_access_of_other_nodes(
+    node: &LocalMember,
+    place: &VotePlace,
+) -> Result<(), Problem> {
+    // One node at a time, because concurrent updates of the record conflict.
+    for other in node.other_nodes().into_iter().filter(|other| node.is_up(other.id)) {
+        let raised = node.call(other.id, RAISE_VOTE_NUMBER, place, 2 * ACCESS_TIMEOUT).await;
+        if let Err(CallError::Refused(Problem { kind: ProblemKind::Conflict, message, .. })) = raised {
+            let (at, name) = (&place.at, &other.name);
+            let text = format!("{at} is already the tiebreaker, but {name} cannot use it: {message}");
+            let next =
+                format!("give {name} the same storage as {}, then: steadfast quorum set {at}", node.name());
+            return Err(conflict_problem(text).next(next));
+        }
+    }
+    Ok(())
 }
 
 /// The result of a comparison with another node.

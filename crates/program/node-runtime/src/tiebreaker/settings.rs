@@ -38,6 +38,9 @@ pub async fn set(
         && let Some(engine) = node.engine()
         && check_readable(tiebreaker, &engine, known).await.is_none()
     {
+        if state.supports_protocol(5) {
+            super::comparison::require_access_of_other_nodes(node, known).await?;
+        }
         let problem = node.vote.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
         return Ok((state.revision, format!("{} is already the tiebreaker{problem}", known.at)));
     }

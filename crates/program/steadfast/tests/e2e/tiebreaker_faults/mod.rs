@@ -237,7 +237,9 @@ fn copy_of_the_share_on_one_node_loses_its_vote_until_the_tiebreaker_is_set_agai
     let is_reported = |node: Node<'_>| has_alarm(&node.status(), "do not use the same storage");
     wait_for_comparison("the alarm", || is_reported(n1) || is_reported(n2));
     n1.until("no protection", |status| has_forecast(status, ProtectionState::Unprotected, ""));
+    // Either node may have disabled its record. The other one can still read its own.
     n1.run("quorum set dir:/srv/shared").refused(&["n2"]);
+    n2.run("quorum set dir:/srv/shared").refused(&["n1"]);
     n2.sh("umount /srv/shared");
     // If the copy was disabled, the command changes nothing, and the next comparison ends the alarm.
     n1.ok("quorum set dir:/srv/shared");
@@ -253,4 +255,21 @@ fn wait_for_comparison(what: &str, condition: impl Fn() -> bool) {
     crate::e2e::cluster::wait_for_within(std::time::Duration::from_secs(180), what, || {
         condition().then_some(())
     });
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn repeated_quorum_set_changes_nothing_and_names_a_node_that_has_lost_the_share() {
+    const SET: &str = "quorum set dir:/srv/shared";
+    let cluster = formed!(2);
+    let [n1, n2] = cluster.all();
+    n1.ok(SET);
+    wait_until_tiebreaker_is_promoted(n1);
+    n2.until("three votes", |status| status.quorum.votes == 3);
+
+    n2.sh("mount -t tmpfs none /srv/shared");
+    n1.run(SET).refused(&["n2 cannot use it", "give n2 the same storage as n1"]);
+    n2.sh("umount /srv/shared");
+    let stderr = n1.run(SET).exited(0).stderr;
+    assert!(stderr.contains("is already the tiebreaker"), "{stderr}");
 }
