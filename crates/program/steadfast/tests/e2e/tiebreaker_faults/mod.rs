@@ -259,7 +259,7 @@ fn wait_for_comparison(what: &str, condition: impl Fn() -> bool) {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn repeated_quorum_set_changes_nothing_and_names_a_node_that_has_lost_the_share() {
+fn repeated_quorum_set_names_a_node_that_has_lost_the_share() {
     const SET: &str = "quorum set dir:/srv/shared";
     let cluster = formed!(2);
     let [n1, n2] = cluster.all();
