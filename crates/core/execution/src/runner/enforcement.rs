@@ -88,19 +88,32 @@ impl Runner {
         }
     }
 
-    /// Attributes a resource that is no longer running to the monitor of the previous daemon, if that may be stopping its
-    /// group. Call it before passing the outcome.
-    pub fn on_resource_missing(&mut self, clock: Clock, id: &ResourceId) {
+    /// Attributes a resource that has stopped or failed to the monitor of the previous daemon, if that may be stopping its
+    /// group. A process that the monitor has killed looks like one that has crashed. Call it before passing the outcome.
+    pub fn attribute_to_previous_monitor(&mut self, clock: Clock, id: &ResourceId, outcome: &Outcome) {
         let Some(local) = self.groups.get(&id.group) else { return };
-        if local.enforcement.may_previous_monitor_stop(clock.boot)
-            && local.resources.get(&id.resource).is_some_and(|resource| resource.state().is_serving())
-        {
-            self.on_deadline_enforced(
-                clock,
-                &id.group,
-                Enforcement { at: clock.boot, by: Enforcer::Monitor },
-            );
+        let was_serving = local.resources.get(&id.resource).is_some_and(|it| it.state().is_serving());
+        if outcome.is_success() || !was_serving {
+            return;
         }
+        if local.enforcement.may_previous_monitor_stop(clock.boot) {
+            let enforcement = Enforcement { at: clock.boot, by: Enforcer::Monitor };
+            self.on_deadline_enforced(clock, &id.group, enforcement);
+        } else if self.runs_on_previous_lease(clock, &id.group)
+            && let Some(ownership) = self.ownerships.find(&id.group)
+        {
+            self.holder.adopt_gate(clock.boot, ownership, clock.boot);
+            self.stop_expired_groups(clock);
+        }
+    }
+
+    /// Whether a running group has only the lease of the previous daemon, which may expire at any moment. In maintenance
+    /// mode, the administrator may stop a resource, so a stop is no evidence of that expiry.
+    fn runs_on_previous_lease(&self, clock: Clock, group: &GroupName) -> bool {
+        self.groups.phase(group).is_closed()
+            && self.lease_remaining(clock).is_zero()
+            && self.records.restart_grace(group).is_zero()
+            && self.records.in_maintenance().all(|(name, _)| name != group)
     }
 
     /// The resources of a group whose processes the monitor kills at the deadline, without a grace period.

@@ -28,14 +28,13 @@ pub(super) fn deliver_outcome(
         if let Some(at) = running.monitors.expired_at(&id.group) {
             on_group_expired(runner, &id.group, at);
         }
-        if outcome.verdict == CallVerdict::NotRunning {
-            if let Some(address) =
-                runner.address_of(id).filter(|address| lifetimes.is_overdue(*address, clock.boot))
-            {
-                runner.on_address_expired(clock, address, clock.boot);
-            }
-            runner.on_resource_missing(clock, id);
+        if outcome.verdict == CallVerdict::NotRunning
+            && let Some(address) = runner.address_of(id)
+            && lifetimes.is_overdue(address, clock.boot)
+        {
+            runner.on_address_expired(clock, address, clock.boot);
         }
+        runner.attribute_to_previous_monitor(clock, id, outcome);
         deliver(runner);
     });
 }

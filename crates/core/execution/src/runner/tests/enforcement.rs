@@ -143,17 +143,41 @@ fn comparison_finds_what_no_event_reported() {
     assert_eq!((node.state("d"), node.actions.len()), (State::Stopping, 0));
 }
 
+fn outcomes_of_a_stop() -> [Outcome; 2] {
+    [Outcome::not_running(), Outcome::failed(Failure::Generic, "killed by signal 9")]
+}
+
 #[test]
 fn stop_by_the_monitor_of_the_previous_daemon_is_no_failure() {
-    for (delay_ms, state) in [(1_000, State::Stopping), (6_000, State::Online)] {
-        let mut node = web();
-        node.runner.on_adopted_after_deadline(node.clock, &group("web"));
-        for _ in 0..delay_ms / 500 {
-            node.advance_ms(500);
-            node.heartbeat(2);
+    for outcome in outcomes_of_a_stop() {
+        for (delay_ms, state) in [(1_000, State::Stopping), (6_000, State::Online)] {
+            let mut node = web();
+            node.runner.on_adopted_after_deadline(node.clock, &group("web"));
+            for _ in 0..delay_ms / 500 {
+                node.advance_ms(500);
+                node.heartbeat(2);
+            }
+            node.runner.attribute_to_previous_monitor(node.clock, &id("d"), &outcome);
+            assert_eq!(node.state("d"), state, "{outcome:?} after {delay_ms} ms");
         }
-        node.runner.on_resource_missing(node.clock, &id("d"));
-        assert_eq!(node.state("d"), state, "after {delay_ms} ms");
+    }
+}
+
+#[test]
+fn stop_before_the_first_lease_of_a_new_daemon_is_no_failure() {
+    for outcome in outcomes_of_a_stop() {
+        let mut node = TestNode::restarted();
+        node.apply_ownership(1, &spec(&[("ip", "ip-address")]), Some(4));
+        node.finish_call(&Outcome::running());
+        node.heartbeat_without_grant();
+        node.runner.attribute_to_previous_monitor(node.clock, &id("ip"), &Outcome::running());
+        assert_eq!(node.state("ip"), State::Online);
+
+        node.runner.attribute_to_previous_monitor(node.clock, &id("ip"), &outcome);
+        node.runner.on_monitor_event(node.clock, &id("ip"), &outcome);
+        node.execute_effects();
+        assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+        assert_eq!(node.actions, ["close gate", "closed", "release 4"]);
     }
 }
 
