@@ -199,6 +199,10 @@ fn install_conda_package(package: &str, program: &str) -> Option<PathBuf> {
     if !bin_dir.join(program).is_file() {
         let create = ["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"];
         Command::new("micromamba").args(create).arg(&prefix).status().ok()?;
+        // Tests copy PostgreSQL to each host, and these directories have two thirds of its files. They may not exist.
+        for unused in ["share/terminfo", "share/man"] {
+            let _ = fs::remove_dir_all(prefix.join(unused));
+        }
     }
     bin_dir.join(program).is_file().then_some(bin_dir)
 }

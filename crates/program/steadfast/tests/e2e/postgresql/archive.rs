@@ -6,6 +6,7 @@ use lab::SmallDisk;
 
 /// Like the example in PostgreSQL's manual, it fails for a file that is archived already.
 const ARCHIVE_SCRIPT: &str = "test ! -e /archive/failing || exit 1
+while test -e /archive/paused; do sleep 0.2; done
 test ! -e /archive/slow || sleep 3
 test ! -e /archive/wal/$2 && cp $1 /archive/$2.$$ && mv /archive/$2.$$ /archive/wal/$2";
 const ARCHIVING: &str = "'archive_mode = on', 'archive_command = sh /archive/put %p %f'";
@@ -112,8 +113,9 @@ fn slow_archive_delays_no_promotion_and_misses_no_segment() {
     for_each_version(test_name!(), |shop| {
         let archive = start_archiving(shop, true);
         let (first, second) = shop.wait_until_protected();
-        first.sh("touch /archive/slow");
+        first.sh("touch /archive/slow /archive/paused");
         let backlog: Vec<String> = (0..12).map(|_| complete_segment(shop)).collect();
+        first.sh("rm /archive/paused");
         first.ok(&format!("group move db --to {}", second.name()));
         shop.assert_no_row_is_lost();
         assert!(!exists(first, &backlog[11]), "the promotion has waited for the archiver");

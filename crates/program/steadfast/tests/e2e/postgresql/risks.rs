@@ -57,7 +57,10 @@ fn physical_slot_of_another_program_follows_the_primary() {
         first.ok(&format!("group move db --to {}", second.name()));
         shop.wait_until_protected();
         let before = read_slot(first, "barman").unwrap();
-        (0..2).for_each(|_| receive_wal(second));
+        // `pg_receivewal` is only certain to report the position at which it starts, which is two segments behind.
+        (0..3).for_each(|_| receive_wal(second));
+        let segment = |offset: u64| offset / (16 << 20);
+        assert!(read_slot(second, "barman").map(segment) > Some(segment(before)));
         eventually("the former primary to release its WAL", || read_slot(first, "barman") > Some(before));
         shop.query("SELECT pg_drop_replication_slot('barman')").unwrap();
         eventually("the copy to be dropped", || read_slot(first, "barman").is_none());
