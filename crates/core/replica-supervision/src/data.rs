@@ -5,7 +5,7 @@
 
 use crate::action::{Action, StartOptions, Urgency};
 use crate::context::Context;
-use crate::decision::{Decision, require_fact, require_source, take_action};
+use crate::decision::{Decision, require_clone_source, require_fact, require_source, take_action};
 use crate::query::{Contents, Facts, Query};
 use model::Moment;
 use model::stored::{DataIdentity, LogPosition};
@@ -39,7 +39,7 @@ pub(crate) enum Replacement {
 
 /// Sets the data aside once the primary has answered, so that the next step clones that.
 pub(crate) fn replace_data<T>(facts: &Facts, reason: &str) -> Decision<T> {
-    require_source(facts, 0)?;
+    require_clone_source(facts)?;
     take_action(Action::SetAside(reason.to_owned()))
 }
 

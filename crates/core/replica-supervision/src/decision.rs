@@ -24,7 +24,12 @@ pub(crate) fn require_fact<T>(fact: &Option<T>, query: Query) -> Decision<&T> {
     fact.as_ref().ok_or(Need::Observe(query))
 }
 
-/// The primary must answer.
+/// The primary that a clone would copy must answer. It may be outside the cluster.
+pub(crate) fn require_clone_source(facts: &Facts) -> Decision {
+    require_fact(&facts.clone_source, Query::CloneSource)?.clone().map_err(|error| Need::Report(error.into()))
+}
+
+/// The cluster's primary must answer.
 pub(crate) fn require_source(facts: &Facts, offset: u64) -> Decision<SourceFacts> {
     require_fact(&facts.source, Query::Source { offset })?.clone().map_err(|error| Need::Report(error.into()))
 }

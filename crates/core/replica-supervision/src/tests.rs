@@ -115,6 +115,7 @@ impl Instance {
             }
             Query::Position { .. } => Observation::Position(LogPosition { timeline: self.timeline, ..END }),
             Query::Source { .. } => {
+                assert!(self.view.source().is_some(), "an outside primary need not allow this query");
                 Observation::Source(Ok(SourceFacts { has_checkpoint: true, has_log: self.has_primary_log }))
             }
             Query::CloneSource => Observation::CloneSource(Ok(())),
