@@ -16,7 +16,7 @@ pub(crate) use own_record::{reconcile_own_record, update_node_command};
 pub(crate) use quorum_watch::watch_quorum;
 
 /// Keeps the membership and the records of the members current.
-pub struct Reconciler {
+pub(crate) struct Reconciler {
     node: Arc<LocalMember>,
     leading: Arc<LeaderState>,
     hellos: Arc<Hellos>,

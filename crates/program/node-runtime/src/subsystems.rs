@@ -79,7 +79,7 @@ subsystems! {
         pub tiebreaker: Tiebreaker(node, fences),
         pub forcing: QuorumForcing(node, bootstrap, tiebreaker),
         pub type_directory: TypeDirectory(node, monitors),
-        pub reconciler: Reconciler(node, leading, hellos),
+        pub(crate) reconciler: Reconciler(node, leading, hellos),
         pub reachability: ReachabilityWatch(node, leading, hellos),
         pub(crate) local_files: LocalFiles(node),
         pub running: LocalResources(node, leading, monitors, shutdown, turns, fences, local_files),

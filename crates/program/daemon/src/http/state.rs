@@ -17,7 +17,6 @@ use node_runtime::member::LocalMember;
 use node_runtime::outages::OutageHistory;
 use node_runtime::planning::Planning;
 use node_runtime::reachability::ReachabilityWatch;
-use node_runtime::reconcile::Reconciler;
 use node_runtime::running::LocalResources;
 use node_runtime::shutdown_progress::ShutdownProgress;
 use node_runtime::status::StatusSources;
@@ -67,7 +66,6 @@ api_state! {
     tiebreaker: Tiebreaker,
     forcing: QuorumForcing,
     type_directory: TypeDirectory,
-    reconciler: Reconciler,
     reachability: ReachabilityWatch,
     running: LocalResources,
     leases: Leases,

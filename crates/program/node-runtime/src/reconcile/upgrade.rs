@@ -1,22 +1,22 @@
 //! Finalizes an upgrade by raising the active protocol version once every member supports a newer one.
 
-use super::{Reconciler, update_node_command};
+use super::update_node_command;
+use crate::member::LocalMember;
 use api::{Problem, ProblemKind, Upgraded};
-use model::NodeId;
-use model::stored::{Actor, ClusterState, NodeRecord, PROTOCOL, ProtocolRange};
+use model::stored::{Actor, ClusterState, PROTOCOL, ProtocolRange};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A witness sends a hello to each node every 5 s, and the leader then records its version.
-const WITNESS_RECORD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time in which a restarted member's version is recorded. A node writes its own record. A witness sends a hello
+/// to each node every 5 s, and the leader then writes for it.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Raises the active protocol version to the newest that every member supports. Does nothing if it is the latest.
 ///
 /// Fails with the names of the members that support no newer version, or if the write fails.
-pub async fn upgrade(reconciler: &Reconciler, actor: Actor) -> Result<Upgraded, Problem> {
-    let node = &reconciler.node;
+pub async fn upgrade(node: &LocalMember, actor: Actor) -> Result<Upgraded, Problem> {
     let (id, state) = (node.member_id()?, node.state()?);
     let before = state.version();
     let done = |revision, version, text| Upgraded { revision, before, version, text };
@@ -24,8 +24,7 @@ pub async fn upgrade(reconciler: &Reconciler, actor: Actor) -> Result<Upgraded, 
         let text = format!("the cluster already uses protocol {before}; there is nothing to upgrade");
         return Ok(done(state.revision.0, before, text));
     }
-    wait_for_witness_record(reconciler, before).await;
-    let version = newest_common_protocol(&*node.state()?)?;
+    let version = wait_for_common_protocol(node).await?;
     // This node updates its record first; the other nodes then update their own.
     let spoken = ProtocolRange { min: version, ..PROTOCOL };
     let written = node.write(actor, update_node_command(node, id, spoken)).await?;
@@ -34,22 +33,15 @@ pub async fn upgrade(reconciler: &Reconciler, actor: Actor) -> Result<Upgraded, 
     Ok(done(written.revision.0, version, text))
 }
 
-/// Waits for the record of a witness that is up and may have been upgraded since the leader last heard from it.
-async fn wait_for_witness_record(reconciler: &Reconciler, active: u32) {
-    let is_pending = |(id, record): (&NodeId, &NodeRecord)| {
-        let greeted_as_old = || {
-            let hello = reconciler.hellos.of_witness.borrow();
-            hello.as_ref().is_some_and(|hello| hello.node == *id && hello.protocol.max <= active)
-        };
-        record.place.is_none()
-            && record.protocol.max <= active
-            && reconciler.node.is_up(*id)
-            && !greeted_as_old()
-    };
-    let deadline = Instant::now() + WITNESS_RECORD_TIMEOUT;
-    while reconciler.node.state().is_ok_and(|state| state.witnesses.iter().any(is_pending))
-        && Instant::now() < deadline
-    {
+/// A member that has just restarted with a new version still has its old record, so a refusal is final only after
+/// [`RECORD_TIMEOUT`].
+async fn wait_for_common_protocol(node: &LocalMember) -> Result<u32, Problem> {
+    let deadline = Instant::now() + RECORD_TIMEOUT;
+    loop {
+        let version = newest_common_protocol(&*node.state()?);
+        if version.is_ok() || Instant::now() >= deadline {
+            return version;
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -60,6 +52,10 @@ async fn wait_for_witness_record(reconciler: &Reconciler, active: u32) {
 /// tiebreakers run no software.
 fn newest_common_protocol(state: &ClusterState) -> Result<u32, Problem> {
     let before = state.version();
+    // A concurrent request may have completed the upgrade.
+    if before >= PROTOCOL.max {
+        return Ok(before);
+    }
     let programs = || state.members().filter(|(_, member)| member.place.is_none());
     let behind: Vec<_> = programs().filter(|(_, member)| member.protocol.max <= before).collect();
     let Some((first_id, first)) = behind.first() else {
@@ -83,6 +79,8 @@ fn newest_common_protocol(state: &ClusterState) -> Result<u32, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::NodeId;
+    use model::stored::NodeRecord;
     use serde_json::json;
 
     fn member(name: &str, max: u32) -> NodeRecord {

@@ -269,7 +269,7 @@ fn each_node_is_upgraded_downgraded_and_upgraded_again_under_load() {
     assert_eq!(referee.end().multiple_owners(), [], "several hosts responded for one address");
 }
 
-/// Raises the protocol version as soon as all members have reported theirs, and checks that the group keeps running.
+/// Raises the protocol version, and checks that the group keeps running.
 fn finish_upgrade(node: Node<'_>) {
     let ownership = || {
         let mut groups = node.status().groups.into_iter();
@@ -277,9 +277,7 @@ fn finish_upgrade(node: Node<'_>) {
         Some((web.owner, web.generation))
     };
     let before = wait_for("the group is online", ownership);
-    let upgraded = wait_for("all members report their protocol", || {
-        Some(node.run("cluster upgrade")).filter(|ran| ran.code == Some(0))
-    });
+    let upgraded = node.run("cluster upgrade").exited(0);
     for text in ["the cluster now uses protocol 5", "new in protocol 5:"] {
         assert!(upgraded.stderr.contains(text), "{}", upgraded.stderr);
     }
@@ -351,9 +349,7 @@ fn two_nodes_fail_over_with_a_new_or_a_released_witness_and_the_upgrade_waits_fo
     fail_over(n2, n1);
     n2.start();
     wait_for_three_votes([n1, n2]);
-    eventually("only the witness is outdated", || {
-        n1.run("cluster upgrade").exited(1).stderr.contains("protocol 4: n3 must be upgraded first")
-    });
+    n1.run("cluster upgrade").refused(&["protocol 4: n3 must be upgraded first"]);
     fail_over(n1, n2);
     n1.start();
     wait_for_three_votes([n1, n2]);

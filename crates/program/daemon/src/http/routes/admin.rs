@@ -66,7 +66,7 @@ pub async fn upgrade(
     State(api): State<ApiState>,
     Administrator(actor): Administrator,
 ) -> ApiResult<Upgraded> {
-    let upgraded = upgrading::upgrade(&api.reconciler, actor.clone()).await?;
+    let upgraded = upgrading::upgrade(&api.node, actor.clone()).await?;
     complete_declaration(&api.node, actor).await?;
     Ok(Json(upgraded))
 }

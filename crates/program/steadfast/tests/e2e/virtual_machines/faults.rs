@@ -237,7 +237,7 @@ fn guest_is_stopped_and_started_until_cluster_is_upgraded() {
     assert_eq!(take_actions(n1), ["stop on n1", "start on n2"]);
     assert_eq!(n1.events_with_id(MigrationStarted::ENTRY.id), []);
     upgrade(n3);
-    eventually("the upgrade to be accepted", || n1.run("cluster upgrade").code == Some(0));
+    n1.ok("cluster upgrade");
     eventually("live migration to be planned", || {
         n1.run("group move guest --to n3 --dry-run").stdout.contains("migrate")
     });
