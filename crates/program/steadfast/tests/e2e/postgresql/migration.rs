@@ -69,7 +69,7 @@ fn stop_source_once_both_stream(shop: &Shop, source: Node<'_>) {
 #[ignore = "cargo xtask test --full"]
 fn copy_is_promoted_only_after_a_clean_shutdown_of_its_source() {
     for_each_version(test_name!(), |shop| {
-        let [n1, _, source] = shop.cluster.all();
+        let [n1, n2, source] = shop.cluster.all();
         create_source(source);
         set_password(shop, "mistyped");
         follow(shop, "'10.99.0.3:5432'");
@@ -103,6 +103,11 @@ fn copy_is_promoted_only_after_a_clean_shutdown_of_its_source() {
         wait_for_source(shop, "running");
 
         set_password(shop, "mistyped");
+        for copy in [n1, n2] {
+            eventually("the new password", || {
+                copy.sh("cat /run/steadfast-postgresql/*/source.pgpass").contains("mistyped")
+            });
+        }
         control_source(source, "restart");
         insert_outside(shop, 5432);
         shop.wait_for_text("password authentication failed");
