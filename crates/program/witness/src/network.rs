@@ -50,8 +50,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         .serve(AuthorizedByConnection(HEARTBEAT_AGES), report_heartbeat_ages)
         .serve(AuthorizedByConnection(ECHO), echo_message)
         .serve(AuthorizedByConnection(RETIRE), handle_retire)
-        // A node treats a response without a problem document as a broken link, and closes its connections.
-        .fallback(api_server::problem::no_such_path)
+        .fallback(reject_unknown_request)
         .method_not_allowed_fallback(api_server::problem::method_not_allowed)
         .layer(DefaultBodyLimit::max(MAX_MESSAGE_BYTES + (1 << 20)));
     loop {
@@ -74,6 +73,14 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         }
         tokio::time::sleep(BIND_RETRY_DELAY).await;
     }
+}
+
+/// A node treats a response without a problem document as a broken link, and closes its connections.
+async fn reject_unknown_request() -> ApiError {
+    ApiError(
+        Problem::new(ProblemKind::NotFound, "a witness does not serve this request")
+            .next("send it to a node"),
+    )
 }
 
 async fn accept_connections(
