@@ -32,23 +32,35 @@ pub async fn raise_number(node: &LocalMember, expected: &VotePlace) -> Result<u6
     engine.raise_vote_number(place, ACCESS_TIMEOUT).await.map_err(conflict_problem)
 }
 
-/// Fails if another node that is up reports that it cannot update the record.
-pub(super) async fn require_access_of_other_nodes(
+/// Fails if another node that is up cannot update the record, or updates a copy. Returns a clause for each node that
+/// could not be checked.
+pub(super) async fn check_other_nodes(
     node: &LocalMember,
+    engine: &NodeEngine,
     place: &VotePlace,
-) -> Result<(), Problem> {
+) -> Result<Vec<String>, Problem> {
+    let raise_own = async || engine.raise_vote_number(place, ACCESS_TIMEOUT).await.map_err(conflict_problem);
+    let mut unchecked = Vec::new();
     // One node at a time, because concurrent updates of the record conflict.
     for other in node.other_nodes().into_iter().filter(|other| node.is_up(other.id)) {
-        let raised = node.call(other.id, RAISE_VOTE_NUMBER, place, 2 * ACCESS_TIMEOUT).await;
-        if let Err(CallError::Refused(Problem { kind: ProblemKind::Conflict, message, .. })) = raised {
-            let (at, name) = (&place.at, &other.name);
-            let text = format!("{at} is already the tiebreaker, but {name} cannot use it: {message}");
-            let next =
-                format!("give {name} the same storage as {}, then: steadfast quorum set {at}", node.name());
-            return Err(conflict_problem(text).next(next));
-        }
+        let (at, name) = (&place.at, &other.name);
+        let before = raise_own().await?;
+        let reason = match node.call(other.id, RAISE_VOTE_NUMBER, place, 2 * ACCESS_TIMEOUT).await {
+            // The number in a copy may be behind or ahead.
+            Ok(theirs) if before < theirs && theirs < raise_own().await? => continue,
+            Ok(_) => "it has a separate copy of the vote record".to_owned(),
+            Err(CallError::Refused(Problem { kind: ProblemKind::Conflict, message, .. })) => message,
+            Err(error) => {
+                unchecked.push(format!("{name} could not be checked: {error}"));
+                continue;
+            }
+        };
+        let text = format!("{at} is already the tiebreaker, but {name} cannot use it: {reason}");
+        let next =
+            format!("give {name} the same storage as {}, then: steadfast quorum set {at}", node.name());
+        return Err(conflict_problem(text).next(next));
     }
-    Ok(())
+    Ok(unchecked)
 }
 
 /// The result of a comparison with another node.

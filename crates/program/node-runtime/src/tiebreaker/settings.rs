@@ -38,10 +38,13 @@ pub async fn set(
         && let Some(engine) = node.engine()
         && check_readable(tiebreaker, &engine, known).await.is_none()
     {
-        if state.supports_protocol(5) {
-            super::comparison::require_access_of_other_nodes(node, known).await?;
-        }
-        let problem = node.vote.problem().map(|problem| format!(", but {problem}")).unwrap_or_default();
+        let unchecked = match state.supports_protocol(5) {
+            true => super::comparison::check_other_nodes(node, &engine, known).await?,
+            false => Vec::new(),
+        };
+        let problems: Vec<String> = node.vote.problem().into_iter().chain(unchecked).collect();
+        let problem =
+            if problems.is_empty() { String::new() } else { format!(", but {}", problems.join("; ")) };
         return Ok((state.revision, format!("{} is already the tiebreaker{problem}", known.at)));
     }
     let mut candidate = Candidate::open(node, &state, &place)?;

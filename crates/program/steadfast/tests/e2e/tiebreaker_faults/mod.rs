@@ -272,4 +272,9 @@ fn repeated_quorum_set_names_a_node_that_has_lost_the_share() {
     n2.sh("umount /srv/shared");
     let stderr = n1.run(SET).exited(0).stderr;
     assert!(stderr.contains("is already the tiebreaker"), "{stderr}");
+
+    // The command does not wait for the periodic comparison to find a copy.
+    n2.sh("mkdir /root/copy; cp /srv/shared/vote-0* /root/copy; mount --bind /root/copy /srv/shared");
+    n1.run(SET).refused(&["n2"]);
+    n2.run(SET).refused(&["n1"]);
 }
