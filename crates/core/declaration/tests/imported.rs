@@ -101,21 +101,24 @@ fn rule_that_tests_an_impossible_result_of_a_check_gets_a_warning() {
 }
 
 #[test]
-fn line_copied_from_postgresql_conf_keeps_its_meaning_or_is_refused() {
-    let is_accepted = |value: &str| {
+fn line_copied_from_postgresql_conf_keeps_its_meaning_or_causes_a_warning() {
+    let has_warning = |value: &str| {
         let server = "name = 'server'\ntype = 'postgresql'\ndata_directory = '/srv/db'";
         let setting = format!("a.b ={value}");
         parse(&format!(
             "{START}[[group]]\nname = 'db'\n[[group.resource]]\n{server}\nsettings = [{setting:?}]"
         ))
-        .is_ok()
+        .unwrap()
+        .warnings
+        .iter()
+        .any(|warning| warning.message.contains("in `settings`"))
     };
     for value in
         ["'cp %p /a'  # keep", "200 # more", "200;", "'a';", "\"a b\"", "'a", "'a' && 'b'", "'a\\tb'"]
     {
-        assert!(!is_accepted(value), "{value}");
+        assert!(has_warning(value), "{value}");
     }
     for value in ["", "''", "'it''s # a;'", "'\"a\"'", "\"$user\", \"b\"", "cp '%p' /a", "find -exec a \\;"] {
-        assert!(is_accepted(value), "{value}");
+        assert!(!has_warning(value), "{value}");
     }
 }

@@ -12,7 +12,7 @@ use crate::place::{Located, excerpt};
 use crate::types::ReadValue as _;
 use crate::types::{Parameter, ResourceType, ValueError};
 use crate::value::{TomlValue, describe_type, in_quotes, to_i64};
-use model::catalogue::{ParameterError, TlsParameters};
+use model::catalogue::{ParameterCheck, ParameterError, TlsParameters};
 use model::desired::Value;
 use model::desired::device_path;
 use model::{AbsolutePath, Network, TypeName};
@@ -84,11 +84,18 @@ fn check_combinations(
     if let Some(keys) = kind.facts.tls {
         check_tls_parameters(section, keys, findings);
     }
-    let Some(check_parameters) = kind.facts.check_parameters else { return };
     let given: Vec<_> = parameters.iter().map(|(name, located)| (name.as_str(), &located.value)).collect();
-    for ParameterError { parameter, message } in check_parameters(&section.label, &given) {
-        let located = parameters.iter().find(|(name, _)| *name == parameter);
-        findings.error(located.map_or(&section.span, |(_, value)| &value.span), message);
+    let span_of = |parameter: &str| {
+        let located = parameters.iter().find(|(name, _)| name == parameter);
+        located.map_or(&section.span, |(_, value)| &value.span)
+    };
+    let run =
+        |check: Option<ParameterCheck>| check.map_or_else(Vec::new, |check| check(&section.label, &given));
+    for ParameterError { parameter, message } in run(kind.facts.check_parameters) {
+        findings.error(span_of(&parameter), message);
+    }
+    for ParameterError { parameter, message } in run(kind.facts.find_suspect_parameters) {
+        findings.warning(span_of(&parameter), message);
     }
 }
 

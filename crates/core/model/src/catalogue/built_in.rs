@@ -380,6 +380,7 @@ pub(super) static TYPES: &[ResourceType] = &[
         facts: TypeFacts {
             since_protocol: 3,
             check_parameters: Some(postgresql_checks::check_parameters),
+            find_suspect_parameters: Some(postgresql_checks::find_ambiguous_settings),
             gate: GateScope::Processes,
             confinement: Confinement::Confined,
             // Replicas connect to the node's address, and clients to a virtual IP.

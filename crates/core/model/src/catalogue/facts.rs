@@ -14,6 +14,8 @@ pub struct TypeFacts {
     pub since_protocol: u32,
     /// Checks the values that have their own syntax, and their combinations.
     pub check_parameters: Option<ParameterCheck>,
+    /// Finds values that are probably mistakes. They are only warnings, because a release has accepted and run them.
+    pub find_suspect_parameters: Option<ParameterCheck>,
     /// The position in the implied start order.
     pub layer: Layer,
     /// The value of `exclusive` if the cluster configuration omits it.
@@ -89,6 +91,7 @@ impl TypeFacts {
     pub(super) const UNKNOWN: Self = Self {
         since_protocol: 1,
         check_parameters: None,
+        find_suspect_parameters: None,
         layer: Layer::Service,
         default_exclusive: Exclusive::Process,
         gate: GateScope::Nothing,

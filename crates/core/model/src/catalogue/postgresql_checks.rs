@@ -39,16 +39,22 @@ fn check_wal_directory(label: &str, parameters: &GivenParameters<'_>) -> Option<
 
 fn item_problem(parameter: &str, item: &str) -> Option<String> {
     match parameter {
-        "settings" => match item.parse::<PostgresqlSetting>() {
-            Ok(_) => find_ambiguous_syntax(item).map(str::to_owned),
-            Err(error) => Some(error.to_string()),
-        },
+        "settings" => item.parse::<PostgresqlSetting>().err().map(|error| error.to_string()),
         "source" => item.parse::<PostgresqlServer>().err().map(|error| error.to_string()),
         "pg_hba" if !is_hba_record(item) => {
             Some("is not a record such as \"host all all 10.0.0.0/24 scram-sha-256\"".to_owned())
         }
         _ => None,
     }
+}
+
+/// Reports each valid setting that would mean something else in `postgresql.conf`.
+pub(super) fn find_ambiguous_settings(label: &str, parameters: &GivenParameters<'_>) -> Vec<ParameterError> {
+    let Some(Value::List(items)) = find_value(parameters, "settings") else { return Vec::new() };
+    let valid = items.iter().filter(|item| item.parse::<PostgresqlSetting>().is_ok());
+    let describe =
+        |item: &String| Some(ParameterError::in_item(label, "settings", item, find_ambiguous_syntax(item)?));
+    valid.filter_map(describe).collect()
 }
 
 /// Describes syntax that has a meaning in `postgresql.conf`, but would become a part of the value here.
