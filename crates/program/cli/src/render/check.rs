@@ -1,7 +1,7 @@
 //! The output of `check`: the groups that would be down, and after which failure.
 
 use super::{labelled_lines, plan::input_summary, wrap};
-use crate::offline::Scenario;
+use crate::offline::{InitialState, Scenario};
 use crate::paint::{Tone, sanitize, tone};
 use planner::foresight::{AffectedGroup, FailureLoss};
 use planner::hypothesis::Hypothesis;
@@ -17,7 +17,21 @@ pub(crate) fn check(scenario: &Scenario, found: &CheckResult, width: Option<u16>
     blocks.extend(found.losses.iter().map(|loss| render_loss(loss, width)));
     blocks.extend(found.domain_losses.iter().map(|loss| render_loss(loss, width)));
     blocks.push(format!("{}\n{}", wrap(&summary(found), width, 0), domain_summary(found)));
+    if let Some(assumptions) = describe_assumptions(scenario) {
+        blocks.push(format!("{}\n", wrap(&assumptions, width, 0)));
+    }
     blocks.join("\n")
+}
+
+/// Only a node knows the voters, and which protection each node has.
+fn describe_assumptions(scenario: &Scenario) -> Option<String> {
+    let tiebreaker = if scenario.view.nodes.len() == 2 { " (two nodes need a tiebreaker)" } else { "" };
+    (!matches!(scenario.start, InitialState::FromNode(_))).then(|| {
+        format!(
+            "this assumes that the cluster keeps quorum{tiebreaker}, and has the fence devices or watchdogs that its \
+             groups need; `steadfast check` on a node checks both"
+        )
+    })
 }
 
 /// Renders one failure, with the groups that would be down or unreachable after it.
