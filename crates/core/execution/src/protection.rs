@@ -364,6 +364,14 @@ pub fn needs_watchdog(capabilities: &NodeCapabilities, exclusive: Exclusive, gat
     }
 }
 
+/// Whether a resource needs a watchdog or fencing even on a node that has every kind of gate and no shared storage.
+pub fn always_needs_watchdog(spec: &ResourceSpec) -> bool {
+    let (gate, units) = (Some(GateKind::Bpf), Some([].into()));
+    let capabilities = NodeCapabilities { gate, cgroup_gate: true, units, ..NodeCapabilities::default() };
+    let requirement = Requirement::new(spec, spec.exclusive, |_| None);
+    needs_watchdog(&capabilities, requirement.exclusive, requirement.gate)
+}
+
 /// The node's fencing capabilities that apply to all of its resources.
 fn fencing_capabilities(settings: &Settings, capabilities: &NodeCapabilities) -> FencingCapabilities {
     let watchdog: Option<Watchdog> = capabilities.watchdog.and_then(|record| {

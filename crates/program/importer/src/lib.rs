@@ -18,11 +18,13 @@ mod keepalived;
 mod limits;
 mod pacemaker;
 mod report;
+mod requirements;
 mod secrets;
 mod words;
 mod xml;
 
 pub use advice::{decompression_step, next_step};
+pub use keepalived::HostFile;
 pub use pacemaker::FenceFile;
 pub use report::{Fidelity, Finding, ParseError, lost_parts};
 
@@ -35,6 +37,8 @@ pub struct Import {
     pub file: String,
     /// The result for each part of the input, in line order.
     pub findings: Vec<Finding>,
+    /// The requirements for a failover, beyond the configuration.
+    pub requirements: Vec<String>,
     /// The files of the fence devices that the configuration refers to. It also ends with them, as comments.
     pub fence_files: Vec<FenceFile>,
     /// The parsed configuration; `None` if it exceeds a limit, which a finding reports.
@@ -64,7 +68,8 @@ impl Import {
             file += &format!("\n# Install as {path} on every node, with owner root and mode 0600:\n");
             file += &draft::commented(text);
         }
-        Self { file, findings, fence_files: extras.fence_files, spec, state: extras.state }
+        let requirements = spec.as_ref().map(requirements::list_requirements).unwrap_or_default();
+        Self { file, findings, requirements, fence_files: extras.fence_files, spec, state: extras.state }
     }
 }
 
@@ -101,6 +106,13 @@ pub fn decode(bytes: &[u8]) -> String {
 /// Imports a CIB, the output of `crm configure show`, or a `keepalived.conf`. The format is detected from the text.
 pub fn import(text: &str) -> Result<Import, ParseError> {
     import_in(text, None)
+}
+
+/// Imports the `keepalived.conf` of each host into one configuration. An error has the index of its file.
+pub fn import_hosts(files: &[HostFile<'_>]) -> Result<Import, (usize, ParseError)> {
+    let mut report = report::Report::default();
+    let draft = keepalived::translate_hosts(files, &mut report)?;
+    Ok(Import::new(draft, pacemaker::Extras::default(), report))
 }
 
 /// Like [`import`], but also reads the files that a `keepalived.conf` includes, relative to `directory`, and looks for

@@ -37,6 +37,12 @@ const PROGRAMS_WITHOUT_PASSWORDS: [&str; 16] = [
     "test",
 ];
 
+/// Programs and shell keywords that run the command in their arguments.
+const WRAPPERS: [&str; 10] = ["!", "bash", "env", "exec", "if", "nice", "nohup", "sh", "sudo", "timeout"];
+
+/// Options of [`WRAPPERS`] that are followed by a number or by the command.
+const WRAPPER_OPTIONS: [&str; 3] = ["-c", "-k", "-n"];
+
 /// Programs that take a password only as `USER:PASSWORD`. Their `-a`, `-p`, `-P` and `-w` mean other things.
 const PROGRAMS_WITH_LOGINS: [&str; 2] = ["curl", "wget"];
 
@@ -131,7 +137,14 @@ fn has_password_option(value: &str) -> bool {
         let is_one_of = |word: &str, programs: &[&str]| {
             programs.contains(&word.rsplit(['/', '(', '`']).next().unwrap_or(word))
         };
-        if words.first().is_some_and(|program| is_one_of(program, &PROGRAMS_WITHOUT_PASSWORDS)) {
+        let is_wrapped = words.first().is_some_and(|first| is_one_of(first, &WRAPPERS));
+        let belongs_to_wrapper = |word: &str| {
+            is_one_of(word, &WRAPPERS)
+                || WRAPPER_OPTIONS.contains(&word)
+                || word.starts_with(|c: char| c.is_ascii_digit())
+        };
+        let program = words.iter().find(|word| !(is_wrapped && belongs_to_wrapper(word)));
+        if program.is_some_and(|program| is_one_of(program, &PROGRAMS_WITHOUT_PASSWORDS)) {
             return false;
         }
         let takes_password = words.iter().any(|word| is_one_of(word, &PROGRAMS_WITH_PASSWORDS));

@@ -297,3 +297,57 @@ fn settings_that_are_unrelated_to_the_protocol_have_their_own_reasons() {
     assert_finding(&import, 5, Fidelity::Differs, "announces its addresses");
     assert_finding(&import, 6, Fidelity::Differs, "always enables");
 }
+
+#[test]
+fn sync_group_without_members_is_reported_and_becomes_no_group() {
+    for members in ["", "web", "group { }"] {
+        let import = with_address(&format!("vrrp_sync_group both {{ {members} }}"), "");
+        assert_finding(&import, 1, Fidelity::NoEquivalent, "without members");
+        let groups = import.spec.unwrap().groups;
+        assert_eq!(groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>(), ["web"]);
+    }
+}
+
+/// The losses if a check and a hook run a script with this second line.
+fn losses_of_script(line: &str) -> Vec<String> {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("check.sh"), format!("#!/bin/sh\n{line}\n")).unwrap();
+    let check = format!("vrrp_script up {{\nscript \"/bin/sh {}/check.sh\"\n}}", dir.path().display());
+    let settings = format!("track_script {{ up }}\nnotify_fault /etc/keepalived/check.sh\n{ADDRESS}");
+    let import = importer::import_in(&file(&check, &settings), Some(dir.path())).unwrap();
+    import.losses().map(|finding| finding.text.clone()).collect()
+}
+
+#[test]
+fn script_that_controls_or_queries_keepalived_is_a_loss() {
+    for line in [
+        "mysqladmin -phunter2 ping || kill \"$(cat /run/keepalived.pid)\"",
+        "if [ $# = 0 ]; then echo down; systemctl stop keepalived.service; fi",
+        "\t/etc/init.d/keepalived stop # gives up",
+        "kill `pidof keepalived`",
+        "UNIT=keepalived",
+        "subprocess.run(['pkill', 'keepalived'])",
+    ] {
+        let losses = losses_of_script(line);
+        assert_eq!(losses.len(), 2, "{line}");
+        assert!(
+            losses.iter().all(|text| text.starts_with("line 2 of /") && !text.contains("hunter2")),
+            "{losses:?}"
+        );
+    }
+    let inline = imported(&file("", &format!("notify_fault \"/usr/bin/pkill keepalived\"\n{ADDRESS}")));
+    assert_lost(&inline, "the command names keepalived");
+}
+
+#[test]
+fn script_that_mentions_keepalived_only_in_a_path_or_a_message_is_no_loss() {
+    for line in [
+        "# systemctl stop keepalived",
+        "exit 1 # keepalived then lowers the priority",
+        "cd /etc/keepalived; test -e /etc/keepalived/down >> /var/log/keepalived.log",
+        "if true; then /usr/bin/logger -t keepalived down; fi",
+        "echo 'keepalived: down' > /run/keepalived.state",
+    ] {
+        assert_eq!(losses_of_script(line), [""; 0], "{line}");
+    }
+}

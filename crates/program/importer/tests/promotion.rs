@@ -81,3 +81,16 @@ fn split_promotable_clone_keeps_its_instances_and_its_primary() {
     assert_group(&import, "m-2", &["primaries = 1", "instance_name = 'db:2'", "priority = 1"]);
     assert_eq!(import.file.matches("primaries = ").count(), 1);
 }
+
+#[test]
+fn monitors_of_both_roles_become_one_check_at_the_shorter_interval() {
+    for replica_role in ["role=Unpromoted", "role=Slave", ""] {
+        let import = crate::two_nodes(&format!(
+            "primitive db ocf:pacemaker:Stateful op monitor interval=11s role=Promoted op monitor interval=10s \
+             {replica_role}\nclone dbs db meta promotable=true"
+        ));
+        assert_group(&import, "dbs", &["looks_alive = '10s'"]);
+        let text = "both roles are checked every 10s, instead of 11s for a primary and 10s for a replica";
+        assert_eq!(remarks(&import, "db"), [text]);
+    }
+}

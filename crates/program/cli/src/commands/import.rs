@@ -1,23 +1,18 @@
 //! `steadfast import`: converts a Pacemaker or keepalived configuration to a cluster configuration.
 
 mod compare;
+mod input;
 
 use super::Format;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::failure::CliError;
-use crate::files::read_bounded;
 use crate::paint::sanitize;
 use crate::render::wrap;
 use importer::{FenceFile, Fidelity, Finding};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-
-/// The maximum input size, enough for a CIB with the history of thousands of resources.
-const INPUT_BYTES_MAX: u64 = 128 << 20;
-
-const LIMIT_ADVICE: &str = "split the input, and import each part for a separate cluster";
 
 /// Convert a Pacemaker or keepalived configuration to a cluster configuration
 ///
@@ -27,8 +22,9 @@ const LIMIT_ADVICE: &str = "split the input, and import each part for a separate
 /// remain, so review the output before you share it. No cluster is contacted or changed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Input file, or `-` for standard input
-    file: PathBuf,
+    /// Input file, or `-` for standard input. For keepalived, give the file of each host as NODE=FILE
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
     /// Instead of the configuration, show where Pacemaker and Steadfast would place resources differently, now and
     /// after each single failure; exit with code 3 if they differ. Requires a CIB, and crm_simulate for the failures
     #[arg(long)]
@@ -45,34 +41,27 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let cannot_import = || CliError::new(format!("cannot import {}", args.file.display()));
-    let bytes = read_input(&args.file)
-        .map_err(|error| cannot_import().because(error).next("steadfast import --help"))?;
-    if let Some(command) = importer::decompression_step(&bytes, &args.file) {
-        return Err(cannot_import().because("the input is compressed").next(command));
-    }
-    let text = importer::decode(&bytes);
-    let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let import =
-        importer::import_in(&text, directory.or(Some(std::path::Path::new(".")))).map_err(|error| {
-            cannot_import().because(format!("line {}: {}", error.line, error.reason)).next(
-                if error.exceeds_limit {
-                    LIMIT_ADVICE.to_owned()
-                } else {
-                    importer::next_step(&text, &args.file)
-                },
-            )
-        })?;
-    if args.compare {
-        return compare::run(&text, &import, args.format, context);
-    }
+    let import = match &args.files[..] {
+        [path] => {
+            let input = input::Input::read(path)?;
+            let import = input.import_alone()?;
+            if args.compare {
+                return compare::run(&input.text, &import, args.format, context);
+            }
+            import
+        }
+        _ if args.compare => {
+            return Err(CliError::usage("--compare takes one CIB").next("steadfast import cib.xml --compare"));
+        }
+        hosts => input::import_hosts(hosts)?,
+    };
     if args.format.json {
         context.out.json(&import)?;
     } else {
         context.out.data(&import.file)?;
         // Standard output is usually redirected to a file here, so it has no width.
         let width = context.out.width().or(Some(80));
-        context.out.message_block(&render_report(&import.findings, width));
+        context.out.message_block(&render_report(&import.findings, &import.requirements, width));
     }
     if let Some(dir) = &args.fence_dir {
         import.fence_files.iter().try_for_each(|file| write_fence_file(dir, file))?;
@@ -90,18 +79,6 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliErr
     import.spec.map(|_| Exit::Done).ok_or_else(unusable)
 }
 
-/// Reads the file, or standard input for `-`.
-fn read_input(path: &Path) -> std::io::Result<Vec<u8>> {
-    let bytes = match path.as_os_str() == "-" {
-        true => read_bounded(std::io::stdin(), INPUT_BYTES_MAX)?,
-        false => read_bounded(std::fs::File::open(path)?, INPUT_BYTES_MAX)?,
-    };
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
-        return Err(std::io::Error::other(format!("the input is larger than {} MiB", INPUT_BYTES_MAX >> 20)));
-    }
-    Ok(bytes)
-}
-
 /// Creates the file with mode 0600, because it is going to hold a password.
 fn write_fence_file(dir: &Path, file: &FenceFile) -> Result<(), CliError> {
     let path = dir.join(Path::new(&file.path).file_name().unwrap_or_default());
@@ -117,7 +94,8 @@ fn write_fence_file(dir: &Path, file: &FenceFile) -> Result<(), CliError> {
     })
 }
 
-fn render_report(findings: &[Finding], width: Option<u16>) -> String {
+fn render_report(findings: &[Finding], requirements: &[String], width: Option<u16>) -> String {
+    let render_item = |line: &str| wrap(&format!("* {}", sanitize(line)), width, 2) + "\n";
     let mut text = String::new();
     for (verdict, heading) in [
         (Fidelity::Same, "The same"),
@@ -137,12 +115,11 @@ fn render_report(findings: &[Finding], width: Option<u16>) -> String {
             _ => all().map(|item| format!("line {}, {}: {}", item.line, item.subject, item.text)).collect(),
         };
         text += &format!("\n{heading}: {}\n", all().count());
-        text.extend(
-            lines
-                .iter()
-                .filter(|item| !item.is_empty())
-                .map(|line| wrap(&format!("* {}", sanitize(line)), width, 2) + "\n"),
-        );
+        text.extend(lines.iter().filter(|item| !item.is_empty()).map(|line| render_item(line)));
+    }
+    if !requirements.is_empty() {
+        text += "\nRequired for a failover:\n";
+        text.extend(requirements.iter().map(|line| render_item(line)));
     }
     let lost = importer::lost_parts(findings);
     if !lost.is_empty() {

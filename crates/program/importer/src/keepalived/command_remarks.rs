@@ -2,18 +2,19 @@
 
 use super::addresses;
 use super::commands::{SHELL_KEYWORDS, is_notify_keyword};
+use super::daemon_use::{DaemonSearch, is_executable};
 use super::syntax::{Statement, split_command};
 use crate::report::{Origin, Report};
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 /// The `PATH` of a systemd service.
 const SEARCH_PATH: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
-/// Inspects the commands that were translated. `is_local` means that the file describes this machine.
-pub(super) fn report_commands(file: &Statement, is_local: bool, report: &mut Report) {
+/// Inspects the commands that were translated. Files are read only if `directory`, the location of the file, is known.
+pub(super) fn report_commands(file: &Statement, directory: Option<&Path>, report: &mut Report) {
+    let mut daemon_search = DaemonSearch::new(directory);
     let changed_words = find_changed_words(file);
     for part in file.block.iter().filter(|part| part.is_read()) {
         for setting in part.block.iter().filter(|setting| setting.is_read()) {
@@ -28,7 +29,14 @@ pub(super) fn report_commands(file: &Statement, is_local: bool, report: &mut Rep
                     report.differs(&origin, format!("the command contains `{word}`, {remark}"));
                 }
             }
-            if is_local {
+            if let Some(place) = daemon_search.find_use(command) {
+                let text = format!(
+                    "{place} names keepalived, which no longer runs; to give up the addresses, a check must exit with \
+                     a code other than 0, and its rule must have then = \"never\""
+                );
+                report.lost(&origin, text);
+            }
+            if directory.is_some() {
                 report_missing_program(command, consequence, &origin, report);
             }
         }
@@ -58,9 +66,6 @@ fn split_into_names(command: &str) -> BTreeSet<&str> {
 fn report_missing_program(command: &str, consequence: &str, origin: &Origin, report: &mut Report) {
     let words = split_command(command).unwrap_or_default();
     let Some((program, _)) = words.first() else { return };
-    let is_executable = |path: &Path| {
-        std::fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
-    };
     let is_plain_name = program.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
         && !SHELL_KEYWORDS.contains(&program.as_str());
     // Joining an absolute path replaces the directory.

@@ -18,6 +18,8 @@ const PREEMPT_DELAY_SECONDS_MAX: f64 = 1_000.0;
 pub(super) struct HostGroup {
     pub(super) name: String,
     pub(super) origin: Origin,
+    /// The `virtual_router_id` of each instance.
+    pub(super) router_ids: Vec<String>,
     pub(super) priority: i32,
     /// The location of the priority, if it is set.
     pub(super) priority_origin: Option<Origin>,
@@ -47,7 +49,14 @@ pub(super) fn read_groups(file: &Statement, report: &mut Report) -> Vec<HostGrou
                         None => report.lost(&statement.origin(), format!("instance `{name}` does not exist")),
                     }
                 }
-                groups.push(read_group(&definitions, Some(statement), &instances, report));
+                if instances.is_empty() {
+                    statement.mark_read(2);
+                    let text =
+                        "keepalived ignores a sync group without members; list them in a `group` block";
+                    report.no_equivalent(&statement.origin(), text);
+                } else {
+                    groups.push(read_group(&definitions, Some(statement), &instances, report));
+                }
             }
             _ => {}
         }
@@ -78,9 +87,11 @@ fn read_election(head: &Statement, instances: &[&Statement], report: &mut Report
         (priority, preempt_delay_ms(instance, priority, report))
     };
     let members: Vec<(i32, Option<u64>)> = instances.iter().map(read).collect();
+    let router_ids = instances.iter().filter_map(|instance| instance.peek_setting("virtual_router_id"));
     let group = HostGroup {
         name: valid_name(head.word(1)),
         origin: head.origin(),
+        router_ids: router_ids.map(str::to_owned).collect(),
         priority: members.first().map_or(DEFAULT_PRIORITY, |(priority, _)| *priority),
         priority_origin: instances
             .first()

@@ -1,14 +1,14 @@
 //! Translates `notification_email`.
 
 use super::syntax::Statement;
-use crate::draft::{Section, quoted_list};
+use crate::draft::{Section, quoted};
 use crate::report::Report;
 
-/// The `[[notify]]` for the recipients; `None` if keepalived sent them no email.
-pub(super) fn notify_section(file: &Statement, report: &mut Report) -> Option<Section> {
+/// Adds the recipients of one host to the `[[notify]]` of all hosts, unless keepalived sent them no email.
+pub(super) fn add_recipients(notify: &mut Option<Section>, file: &Statement, report: &mut Report) {
     let globals = || file.all("global_defs");
     let lists: Vec<_> = globals().flat_map(|globals| globals.all("notification_email")).collect();
-    let origin = lists.first()?.origin();
+    let Some(origin) = lists.first().map(|list| list.origin()) else { return };
     let lines = globals().flat_map(|globals| globals.read_entries("notification_email"));
     let recipients: Vec<&String> = lines.flat_map(|line| line.read_words_from(0)).collect();
     if !sends_email(file) {
@@ -16,12 +16,11 @@ pub(super) fn notify_section(file: &Statement, report: &mut Report) -> Option<Se
             &origin,
             "not imported, because keepalived sends no email without `smtp_server` and `smtp_alert`",
         );
-        return None;
+        return;
     }
-    let mut section = Section::named("[[notify]]", "mail", &origin);
-    section.set("mail", quoted_list(&recipients));
+    let section = notify.get_or_insert_with(|| Section::named("[[notify]]", "mail", &origin));
+    recipients.iter().for_each(|recipient| section.push("mail", quoted(recipient), &origin));
     report.same(&origin);
-    Some(section)
 }
 
 fn sends_email(file: &Statement) -> bool {

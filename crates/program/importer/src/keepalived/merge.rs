@@ -1,6 +1,7 @@
 //! Merges the groups of all hosts into sections. Checks and hooks that only some hosts have are limited with `nodes`.
 
 use super::addresses::Address;
+use super::counterparts::find_counterparts;
 use super::instance::HostGroup;
 use super::preprocess::Host;
 use super::tracking::{CheckKeys, Track};
@@ -37,20 +38,10 @@ struct Merger<'r> {
 
 /// Returns the checks, followed by the groups.
 pub(super) fn merge_hosts(hosts: &[(Host, Vec<HostGroup>)], report: &mut Report) -> Vec<Section> {
-    let mut by_name: Vec<Vec<(&Host, &HostGroup)>> = Vec::new();
-    for (host, group) in hosts.iter().flat_map(|(host, groups)| groups.iter().map(move |group| (host, group)))
-    {
-        // A name that is repeated on one host stays a duplicate, which the validation reports.
-        let is_same =
-            |views: &Views<'_>| views.iter().all(|(other, known)| known.name == group.name && *other != host);
-        match by_name.iter_mut().find(|views| is_same(views.as_slice())) {
-            Some(views) => views.push((host, group)),
-            None => by_name.push(vec![(host, group)]),
-        }
-    }
+    let routers = find_counterparts(hosts);
     let (known_checks, check_sections, known_routes) = (Vec::new(), Vec::new(), Vec::new());
     let mut merger = Merger { host_count: hosts.len(), known_checks, check_sections, known_routes, report };
-    let groups: Vec<Section> = by_name.iter().filter_map(|views| merger.group_section(views)).collect();
+    let groups: Vec<Section> = routers.iter().filter_map(|views| merger.group_section(views)).collect();
     merger.check_sections.into_iter().chain(groups).collect()
 }
 
@@ -100,7 +91,14 @@ fn clamping_affects_order(views: &Views<'_>) -> bool {
 impl Merger<'_> {
     fn group_section(&mut self, views: &Views<'_>) -> Option<Section> {
         let (_, best) = views.iter().max_by_key(|(_, group)| group.priority)?;
-        let mut group = Section::named("[[group]]", &best.name, &best.origin);
+        let (_, first) = views.first()?;
+        let mut group = Section::named("[[group]]", &first.name, &best.origin);
+        for (_, renamed) in views.iter().filter(|(_, other)| other.name != first.name) {
+            self.report.differs(
+                &renamed.origin,
+                format!("the group has the name from the first host, {}", first.name),
+            );
+        }
         group.set_text("failback", if best.preempt_delay_ms.is_some() { "immediate" } else { "never" });
         if let Some(delay_ms) = best.preempt_delay_ms.filter(|ms| *ms >= 100) {
             group.set_text("failback_delay", &format_duration(delay_ms));
@@ -150,6 +148,10 @@ impl Merger<'_> {
                 group.push("possible_owners", quoted(&dns_label(host)), &origin);
             }
         }
+        if let [(Some(host), _)] = views {
+            self.report
+                .differs(&origin, format!("only {host} has this instance, so the group cannot fail over"));
+        }
         let [(None, only)] = views else { return };
         if self.host_count > 1 {
             self.report
@@ -158,8 +160,8 @@ impl Merger<'_> {
         if let Some(priority) = &only.priority_origin {
             self.report.differs(
                 priority,
-                "this file describes only one node; add the priorities of all nodes to the group, such as \
-                 scores = { n1 = 101, n2 = 100 }",
+                "this file describes only one node; to derive `scores` from the priorities, import the files of all \
+                 hosts: steadfast import n1=n1/keepalived.conf n2=n2/keepalived.conf",
             );
         }
     }

@@ -1,6 +1,6 @@
 //! Expands a `keepalived.conf` for one host: comments, `@host`, `$NAME=`, `~SEQ`, `~LST` and `include`.
 
-use super::includes;
+use super::{HostFile, includes};
 use crate::limits;
 use crate::report::{Origin, ParseError, Report};
 use crate::words::compile_pattern;
@@ -71,13 +71,16 @@ pub(super) struct Position {
     pub(super) line: u32,
     /// The name of the included file and the line in it.
     included: Option<String>,
+    /// The host that the main file belongs to, if each host has its own.
+    file_owner: Option<String>,
     pub(super) runtime_parameters: BTreeSet<RuntimeParameter>,
 }
 
 impl Position {
     pub(super) fn origin(&self, subject: &str) -> Origin {
         let suffix = self.included.as_ref().map(|place| format!(" in {place}")).unwrap_or_default();
-        Origin { line: self.line, subject: format!("{subject}{suffix}") }
+        let host = self.file_owner.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
+        Origin { line: self.line, subject: format!("{subject}{suffix}{host}") }
     }
 }
 
@@ -94,24 +97,12 @@ pub(super) fn read_for_each_host(
     report: &mut Report,
 ) -> Result<Vec<(Host, Vec<Line>)>, ParseError> {
     let (mut readings, mut hosts) = (BTreeMap::new(), BTreeSet::from([None]));
-    let (mut expanded_bytes, mut lines_left) = (0, limits::PARTS_MAX);
+    let mut budget = Budget::default();
     while let Some(host) = hosts.iter().find(|host| !readings.contains_key(*host)).cloned() {
-        let variables = [("_HASH", Some("#")), ("_BANG", Some("!")), ("_INSTANCE", host.as_deref())];
-        let variables =
-            variables.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
-        let mut reader = Reader {
-            host: host.as_deref(),
-            hosts: &mut hosts,
-            directory: directory.map(Path::to_owned),
-            variables: variables.collect(),
-            lines: Vec::new(),
-            expanded_bytes,
-            lines_left,
-            report: &mut *report,
-        };
+        let mut reader = Reader::new(host.as_deref(), directory, &mut budget, report);
         reader.read_text(text, None, 0)?;
-        (expanded_bytes, lines_left) = (reader.expanded_bytes, reader.lines_left);
-        let lines = reader.lines;
+        let Reader { lines, named_hosts, .. } = reader;
+        hosts.extend(named_hosts.into_keys().map(Some));
         readings.insert(host, lines);
         if hosts.len() > HOSTS_MAX + 1 {
             return Err(ParseError::new(1, "the conditions with `@` name too many hosts"));
@@ -123,20 +114,73 @@ pub(super) fn read_for_each_host(
     Ok(readings.into_iter().collect())
 }
 
+/// Expands the file of one host. `nodes` are all hosts whose files are imported.
+pub(super) fn read_own_file(
+    file: &HostFile<'_>,
+    nodes: &[&str],
+    budget: &mut Budget,
+    report: &mut Report,
+) -> Result<Vec<Line>, ParseError> {
+    let host = Some(file.node.as_str());
+    let copied_directory = file.directory.and_then(|directory| std::path::absolute(directory).ok());
+    let mut reader =
+        Reader { file_owner: host, copied_directory, ..Reader::new(host, file.directory, budget, report) };
+    reader.read_text(file.text, None, 0)?;
+    let Reader { lines, named_hosts, .. } = reader;
+    for (name, position) in named_hosts.iter().filter(|(name, _)| !nodes.contains(&name.as_str())) {
+        let text =
+            "the condition names none of the given nodes; add that host, or write the name of its node here";
+        report.lost(&position.origin(&format!("@{name}")), text);
+    }
+    Ok(lines)
+}
+
+/// How much has been expanded for all hosts together.
+#[derive(Default)]
+pub(super) struct Budget {
+    expanded_bytes: usize,
+    lines: usize,
+}
+
 struct Reader<'r> {
     host: Option<&'r str>,
-    /// The hosts that conditions have named so far.
-    hosts: &'r mut BTreeSet<Host>,
+    /// See [`Position::file_owner`].
+    file_owner: Option<&'r str>,
+    /// The directory of the main file, if each host has its own. It stands for that host's `/etc/keepalived`.
+    copied_directory: Option<PathBuf>,
+    /// The hosts that conditions have named so far, each with its first condition.
+    named_hosts: BTreeMap<String, Position>,
     /// The directory of the file that is being read.
     directory: Option<PathBuf>,
     variables: BTreeMap<String, String>,
     lines: Vec<Line>,
-    expanded_bytes: usize,
-    lines_left: usize,
+    budget: &'r mut Budget,
     report: &'r mut Report,
 }
 
-impl Reader<'_> {
+impl<'r> Reader<'r> {
+    fn new(
+        host: Option<&'r str>,
+        directory: Option<&Path>,
+        budget: &'r mut Budget,
+        report: &'r mut Report,
+    ) -> Self {
+        let variables = [("_HASH", Some("#")), ("_BANG", Some("!")), ("_INSTANCE", host)];
+        let variables =
+            variables.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        Self {
+            host,
+            file_owner: None,
+            copied_directory: None,
+            named_hosts: BTreeMap::new(),
+            directory: directory.map(Path::to_owned),
+            variables: variables.collect(),
+            lines: Vec::new(),
+            budget,
+            report,
+        }
+    }
+
     /// Reads a file. `included` has the line of the directive in the main file, and the name of this file.
     fn read_text(
         &mut self,
@@ -156,6 +200,7 @@ impl Reader<'_> {
             let position = Position {
                 line: included.map_or(number, |(line, _)| line),
                 included: included.map(|(_, file)| format!("{file}:{number}")),
+                file_owner: self.file_owner.map(str::to_owned),
                 ..Position::default()
             };
             self.expand(&line, &position, depth)?;
@@ -165,14 +210,14 @@ impl Reader<'_> {
 
     fn expand(&mut self, text: &str, position: &Position, depth: usize) -> Result<(), ParseError> {
         let (text, depth) = (text.trim(), depth + 1);
-        self.expanded_bytes += text.len() + 1;
-        if depth > DEPTH_MAX || self.expanded_bytes > EXPANDED_BYTES_MAX {
+        self.budget.expanded_bytes += text.len() + 1;
+        if depth > DEPTH_MAX || self.budget.expanded_bytes > EXPANDED_BYTES_MAX {
             return Err(ParseError::new(position.line, "this line is recursive or expands to too much text"));
         }
         let (first, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         if let Some(condition) = first.strip_prefix('@').filter(|condition| !condition.contains('$')) {
             let name = condition.trim_start_matches('^');
-            self.hosts.insert(Some(name.to_owned()));
+            self.named_hosts.entry(name.to_owned()).or_insert_with(|| position.clone());
             let applies = (self.host == Some(name)) != condition.starts_with('^');
             return if applies { self.expand(rest, position, depth) } else { Ok(()) };
         }
@@ -193,8 +238,10 @@ impl Reader<'_> {
         } else if includes::is_keyword(first) {
             self.include(rest.trim().trim_matches('"'), position, depth)?;
         } else if !text.is_empty() {
-            self.lines_left =
-                self.lines_left.checked_sub(1).ok_or_else(|| limits::too_many_parts(position.line))?;
+            self.budget.lines += 1;
+            if self.budget.lines > limits::PARTS_MAX {
+                return Err(limits::too_many_parts(position.line));
+            }
             self.lines.push(Line { position: position.clone(), text: text.to_owned() });
         }
         Ok(())
@@ -233,7 +280,16 @@ impl Reader<'_> {
             return Ok(());
         };
         let advice = "run the import on the keepalived host, or copy the included files too";
-        let paths = includes::find_files(&directory, pattern).unwrap_or_else(|error| {
+        let located = match &self.copied_directory {
+            Some(copy) => includes::locate_in_copy(copy, pattern),
+            None => Some(pattern.to_owned()),
+        };
+        let Some(pattern) = located else {
+            let text = format!("{pattern} may differ between the hosts; include a copy by its relative path");
+            self.report.lost(&origin, text);
+            return Ok(());
+        };
+        let paths = includes::find_files(&directory, &pattern).unwrap_or_else(|error| {
             self.report.lost(&origin, format!("cannot list {pattern}: {error}; {advice}"));
             Vec::new()
         });

@@ -91,7 +91,7 @@ impl<'c> Translation<'c> {
                 }
                 ("stonith-enabled" | "fencing-enabled", _) => self.report.differs(
                     &origin,
-                    "only groups with shared storage need fencing or a watchdog; `steadfast apply` lists them",
+                    "there is no such switch; a takeover waits for fencing or a watchdog whenever its group needs one",
                 ),
                 _ if is_pacemaker_option(name) => self.report.no_equivalent(&origin, option_advice(name)),
                 _ => self.add_cluster_attribute(pair),

@@ -50,6 +50,26 @@ fn monitor_interval(operation: &Element) -> Option<Setting<'_, u64>> {
     (operation_name(operation) == "monitor").then_some(Setting { value, source: (operation, "interval") })
 }
 
+/// Pacemaker needs a separate monitor with its own interval for the primary. Marks the shortest monitor of each role as
+/// read, and describes the result; `None` unless both roles have one.
+fn describe_role_monitors(intervals: &[Setting<'_, u64>], shortest_ms: u64) -> Option<String> {
+    let shortest_of = |has_role: fn(&str) -> bool| {
+        let of_role = intervals.iter().filter(|interval| has_role(interval.source.0.peek_text("role")));
+        of_role.min_by_key(|interval| interval.value)
+    };
+    let primary = shortest_of(is_promoted)?;
+    let replica =
+        shortest_of(|role| is_unpromoted(role) || role.is_empty() || role.eq_ignore_ascii_case("started"))?;
+    for (operation, interval) in [primary.source, replica.source] {
+        operation.mark_read(interval);
+        operation.mark_read("role");
+    }
+    let [both, primary, replica] = [shortest_ms, primary.value, replica.value].map(format_duration);
+    Some(format!(
+        "both roles are checked every {both}, instead of {primary} for a primary and {replica} for a replica"
+    ))
+}
+
 /// Marks the settings that only state how Steadfast treats the operation anyway.
 fn mark_implied(operation: &Element) {
     let name = operation_name(operation);
@@ -74,6 +94,9 @@ impl<'c> Translation<'c> {
         }
         let intervals: Vec<_> = operations.iter().copied().filter_map(monitor_interval).collect();
         if let Some(shortest_ms) = intervals.iter().map(|interval| interval.value).min() {
+            if let Some(text) = describe_role_monitors(&intervals, shortest_ms) {
+                self.report.differs(&section.origin(), text);
+            }
             mark_chosen(intervals, &shortest_ms);
             section.set_text("looks_alive", &format_duration(shortest_ms));
             if shortest_ms > 60_000 {

@@ -9,6 +9,7 @@ mod backups;
 mod connection;
 mod fake;
 mod following;
+mod import;
 mod json_changes;
 mod local;
 mod planning;

@@ -1,0 +1,82 @@
+//! Finds commands and scripts that control or query the keepalived daemon. A check often gives up the address by
+//! stopping the daemon, and then exits with 0. Scripts are read, but never run or quoted.
+
+use super::includes::{locate_in_copy, read_file};
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+/// Programs whose arguments are only a message.
+const MESSAGE_PROGRAMS: [&str; 6] = ["echo", "logger", "mail", "print", "printf", "wall"];
+/// Words that can precede the program of a shell command.
+const LEADING_KEYWORDS: [&str; 3] = ["then", "else", "do"];
+/// The extensions of scripts that are passed to an interpreter, and so need not be executable.
+const SCRIPT_EXTENSIONS: [&str; 5] = ["sh", "bash", "py", "pl", "rb"];
+
+/// Searches the commands of one host, and reads each script once.
+pub(super) struct DaemonSearch<'d> {
+    /// The location of the host's `keepalived.conf`; `None` if no files are read.
+    directory: Option<&'d Path>,
+    /// The first line that names the daemon, by path.
+    scripts: BTreeMap<String, Option<usize>>,
+}
+
+impl<'d> DaemonSearch<'d> {
+    pub(super) fn new(directory: Option<&'d Path>) -> Self {
+        Self { directory, scripts: BTreeMap::new() }
+    }
+
+    /// Describes where the command, or a script in it, names the daemon.
+    pub(super) fn find_use(&mut self, command: &str) -> Option<String> {
+        if names_daemon(command) {
+            return Some("the command".to_owned());
+        }
+        let directory = self.directory?;
+        let paths = split_words(command).filter(|word| word.starts_with('/'));
+        let mut paths =
+            paths.flat_map(|path| locate_in_copy(directory, path).into_iter().chain([path.to_owned()]));
+        paths.find_map(|path| {
+            let line = *self.scripts.entry(path.clone()).or_insert_with(|| search_script(Path::new(&path)));
+            Some(format!("line {} of {path}", line?))
+        })
+    }
+}
+
+pub(super) fn is_executable(path: &Path) -> bool {
+    std::fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+}
+
+/// The number of the first line that names the daemon.
+fn search_script(path: &Path) -> Option<usize> {
+    let has_script_extension =
+        path.extension().is_some_and(|given| SCRIPT_EXTENSIONS.iter().any(|it| given == *it));
+    if !has_script_extension && !is_executable(path) {
+        return None;
+    }
+    let text = read_file(path).ok().filter(|text| !text.starts_with("\x7fELF"))?;
+    text.lines().position(names_daemon).map(|index| index + 1)
+}
+
+fn split_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && !"/._-".contains(c)).filter(|word| !word.is_empty())
+}
+
+/// Whether a line names the daemon outside a comment and a message.
+fn names_daemon(line: &str) -> bool {
+    let is_comment_start = |index: &usize| line[..*index].chars().next_back().is_none_or(char::is_whitespace);
+    let end = line.match_indices('#').map(|(index, _)| index).find(is_comment_start).unwrap_or(line.len());
+    line[..end].split([';', '|', '&']).any(|command| {
+        let mut words = split_words(command).skip_while(|word| LEADING_KEYWORDS.contains(word)).peekable();
+        let program = words.peek().and_then(|program| program.rsplit('/').next()).unwrap_or_default();
+        !MESSAGE_PROGRAMS.contains(&program) && words.any(is_daemon)
+    })
+}
+
+/// Whether a word is the daemon's program, unit, init script or PID file, as opposed to its directories and logs.
+fn is_daemon(word: &str) -> bool {
+    match word.rsplit_once('/').unwrap_or(("", word)) {
+        (_, "keepalived.service" | "keepalived.pid" | "vrrp.pid") | ("", "keepalived") => true,
+        (directory, "keepalived") => ["bin", "init.d", "rc.d"].iter().any(|end| directory.ends_with(end)),
+        _ => false,
+    }
+}
