@@ -7,7 +7,7 @@
 use crate::tests::cluster::machine::DISK_LATENCY_US;
 use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::Protocol;
-use crate::tests::cluster::specification::id;
+use crate::tests::cluster::specification::{configure_command, id};
 use crate::tests::cluster::world::{Parameters, Shared, World, simulate};
 use crate::tests::seed_range::seeds;
 use execution::forecast::{self, Forecast, GroupForecast, Inputs, LossOutcome, ProtectionState};
@@ -106,11 +106,22 @@ impl World {
         (forecast, !link_faults.is_empty() || (0..self.daemons.len()).any(is_cut_off))
     }
 
+    /// The number of configured resources of each group. A lasting network fault can prevent the reversal of an edit.
+    fn resource_counts(&self, leader: usize) -> Vec<usize> {
+        self.with_inputs(leader, |inputs| {
+            let configured =
+                self.spec.groups.iter().map(|group| inputs.state.spec.group(&group.name).unwrap_or(group));
+            configured.map(|group| group.resources.len()).collect()
+        })
+    }
+
     /// Returns, for each group, a node that serves it according to the oracle.
-    fn serving_nodes(&self) -> Vec<Option<usize>> {
-        let serving =
-            |group| (0..self.daemons.len()).find(|node| self.oracle.is_serving(self.now_us, group, *node));
-        (0..self.oracle.group_count()).map(serving).collect()
+    fn serving_nodes(&self, resource_counts: &[usize]) -> Vec<Option<usize>> {
+        let serving = |(group, count): (usize, &usize)| {
+            (0..self.daemons.len())
+                .find(|node| self.oracle.serves_first_resources(self.now_us, group, *node, *count))
+        };
+        resource_counts.iter().enumerate().map(serving).collect()
     }
 }
 
@@ -193,11 +204,12 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
         let leader = stabilize(&world, &mut wakeups, change).await;
         assert_eq!(world.lock().oracle.violations, Vec::<String>::new(), "seed {seed}");
         let Some(leader) = leader else { return Vec::new() };
+        let counts = world.lock().resource_counts(leader);
         let ((forecast, has_broken_link), before, lost) = {
             let mut world = world.lock();
             let up: Vec<usize> = (0..kind.nodes).filter(|node| world.machines[*node].up).collect();
             let lost = up[world.rng.index(up.len())];
-            let result = (world.forecast(leader, distort), world.serving_nodes(), lost);
+            let result = (world.forecast(leader, distort), world.serving_nodes(&counts), lost);
             world.cut_power(lost);
             result
         };
@@ -206,7 +218,7 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
             run_for(&world, &mut wakeups, POLL_US).await;
             timelines
                 .iter_mut()
-                .zip(world.lock().serving_nodes())
+                .zip(world.lock().serving_nodes(&counts))
                 .for_each(|(timeline, node)| timeline.push(node));
         }
         let world = world.lock();
@@ -241,6 +253,18 @@ fn forecast_matches_outcome_in_all_seeds() {
     for kind in ["unaffected", "down"].into_iter().chain(is_full_run.then_some("takeover")) {
         assert!(kinds.contains_key(kind), "no forecast of the kind `{kind}`: {kinds:?}");
     }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn group_is_served_without_a_resource_that_an_edit_has_removed() {
+    let remove_resource: Change = |world| {
+        let mut spec = model::desired::ClusterSpec::clone(&world.spec);
+        spec.groups[0].resources.truncate(1);
+        world.submit_admin_command(world.current_leader().unwrap(), configure_command(spec));
+    };
+    let results = run(2, remove_resource, |_, _| {});
+    assert!(matches!(results[0], Ok("unaffected" | "takeover")), "{results:?}");
 }
 
 #[test]

@@ -194,7 +194,12 @@ impl Oracle {
 
     /// Returns whether all resources of a group run on a node and their gates are open, regardless of other nodes.
     pub(crate) fn is_serving(&self, at_us: u64, group: usize, node: usize) -> bool {
-        self.group_resources(group).all(|entry| {
+        self.serves_first_resources(at_us, group, node, usize::MAX)
+    }
+
+    /// Like [`Self::is_serving`], for a group of which an edit has left the first `count` resources.
+    pub(crate) fn serves_first_resources(&self, at_us: u64, group: usize, node: usize, count: usize) -> bool {
+        self.group_resources(group).take(count).all(|entry| {
             let open = entry.nodes[node].gate_us.is_some_and(|closes| closes > at_us);
             entry.nodes[node].runs && (entry.exclusive != Exclusive::Gate || !self.has_gate[node] || open)
         })
