@@ -41,8 +41,10 @@ fn physical_slot_of_another_program_follows_the_primary() {
             shop.query_node(node, &sql).and_then(|text| text.parse::<u64>().ok())
         };
         let receive_wal = |primary: Node<'_>| {
+            shop.query("SELECT pg_switch_wal()").unwrap();
             shop.assert_no_row_is_lost();
-            let end = shop.query("SELECT pg_switch_wal()").unwrap();
+            // With an empty directory, version 14 starts in the current segment, so the end must not be before that.
+            let end = shop.query("SELECT pg_current_wal_flush_lsn()").unwrap();
             shop.assert_no_row_is_lost();
             let receive =
                 format!("pg_receivewal -D /srv/shared/wal -S barman --synchronous --no-loop --endpos {end}");
@@ -57,7 +59,7 @@ fn physical_slot_of_another_program_follows_the_primary() {
         first.ok(&format!("group move db --to {}", second.name()));
         shop.wait_until_protected();
         let before = read_slot(first, "barman").unwrap();
-        // `pg_receivewal` is only certain to report the position at which it starts, which is two segments behind.
+        // `pg_receivewal` is only certain to report the position at which it starts, which is in an earlier segment.
         (0..3).for_each(|_| receive_wal(second));
         let segment = |offset: u64| offset / (16 << 20);
         assert!(read_slot(second, "barman").map(segment) > Some(segment(before)));
