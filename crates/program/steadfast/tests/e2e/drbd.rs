@@ -333,7 +333,7 @@ fn drbd_move_and_drain_are_undone_while_the_device_is_in_use() {
     assert_files(second, &["1-reader", "2-writer", "3-mount"]);
     assert_eq!(boot_id(), booted);
     assert_eq!(first.events_with_id(events::DemotionRefused::ENTRY.id).len(), 3);
-    assert!(first.events_with_id(events::ResourceFailed::ENTRY.id).is_empty());
+    assert_eq!(first.events_with_id(events::ResourceFailed::ENTRY.id), []);
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn drbd_stop_waits_while_the_device_is_in_use() {
         group(status, "data").is_some_and(|group| group.state == api::GroupState::Offline)
     });
     assert_eq!(first.sh("cat /proc/sys/kernel/random/boot_id"), booted);
-    assert!(first.events_with_id(events::ResourceFailed::ENTRY.id).is_empty());
+    assert_eq!(first.events_with_id(events::ResourceFailed::ENTRY.id), []);
 }
 
 #[test]
