@@ -11,6 +11,7 @@ mod counterparts;
 mod daemon_use;
 mod includes;
 mod instance;
+mod location;
 mod mail;
 mod merge;
 mod numbers;
@@ -23,6 +24,7 @@ use crate::draft::{Draft, Section};
 use crate::limits;
 use crate::report::{ParseError, Report};
 use instance::HostGroup;
+use location::Location;
 use model::NodeName;
 use preprocess::{Host, Line};
 use std::path::Path;
@@ -56,9 +58,10 @@ pub(crate) fn translate(
     directory: Option<&Path>,
     report: &mut Report,
 ) -> Result<Draft, ParseError> {
+    let location = directory.map(|directory| Location::new(Location::Alone, directory));
     let mut readings = Readings::default();
-    for (host, lines) in preprocess::read_for_each_host(text, directory, report)? {
-        readings.add_host(host, &lines, directory, report)?;
+    for (host, lines) in preprocess::read_for_each_host(text, location.as_ref(), report)? {
+        readings.add_host(host, &lines, location.as_ref(), report)?;
     }
     Ok(readings.into_draft(report))
 }
@@ -71,9 +74,12 @@ pub(crate) fn translate_hosts(
     let nodes: Vec<&str> = files.iter().map(|file| file.node.as_str()).collect();
     let (mut readings, mut budget) = (Readings::default(), preprocess::Budget::default());
     for (index, file) in files.iter().enumerate() {
+        let location = file.directory.map(|directory| Location::new(Location::Copy, directory));
         check_host_file(file.text)
-            .and_then(|()| preprocess::read_own_file(file, &nodes, &mut budget, report))
-            .and_then(|lines| readings.add_host(Some(file.node.to_string()), &lines, file.directory, report))
+            .and_then(|()| preprocess::read_own_file(file, location.as_ref(), &nodes, &mut budget, report))
+            .and_then(|lines| {
+                readings.add_host(Some(file.node.to_string()), &lines, location.as_ref(), report)
+            })
             .map_err(|error| (index, error))?;
     }
     Ok(readings.into_draft(report))
@@ -101,14 +107,14 @@ impl Readings {
         &mut self,
         host: Host,
         lines: &[Line],
-        directory: Option<&Path>,
+        location: Option<&Location>,
         report: &mut Report,
     ) -> Result<(), ParseError> {
         let file = syntax::parse(lines)?;
         check_limits(&file)?;
         mail::add_recipients(&mut self.mail, &file, report);
         self.hosts.push((host, instance::read_groups(&file, report)));
-        command_remarks::report_commands(&file, directory, report);
+        command_remarks::report_commands(&file, location, report);
         unread::report_unread(&file, report);
         Ok(())
     }

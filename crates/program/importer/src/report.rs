@@ -35,6 +35,8 @@ pub struct Finding {
 pub struct ParseError {
     /// The line number, starting at 1.
     pub line: u32,
+    /// `FILE:LINE`, if the error is in a file that the line includes.
+    pub included: Option<String>,
     pub reason: &'static str,
     /// Whether the input is too large, rather than malformed.
     pub exceeds_limit: bool,
@@ -42,11 +44,11 @@ pub struct ParseError {
 
 impl ParseError {
     pub(crate) fn new(line: u32, reason: &'static str) -> Self {
-        Self { line, reason, exceeds_limit: false }
+        Self { line, included: None, reason, exceeds_limit: false }
     }
 
     pub(crate) fn over_limit(line: u32, reason: &'static str) -> Self {
-        Self { line, reason, exceeds_limit: true }
+        Self { exceeds_limit: true, ..Self::new(line, reason) }
     }
 }
 

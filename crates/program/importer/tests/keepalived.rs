@@ -313,7 +313,8 @@ fn losses_of_script(line: &str) -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("check.sh"), format!("#!/bin/sh\n{line}\n")).unwrap();
     let check = format!("vrrp_script up {{\nscript \"/bin/sh {}/check.sh\"\n}}", dir.path().display());
-    let settings = format!("track_script {{ up }}\nnotify_fault /etc/keepalived/check.sh\n{ADDRESS}");
+    let settings =
+        format!("track_script {{ up }}\nnotify_fault {}/check.sh\n{ADDRESS}", dir.path().display());
     let import = importer::import_in(&file(&check, &settings), Some(dir.path())).unwrap();
     import.losses().map(|finding| finding.text.clone()).collect()
 }
@@ -326,6 +327,8 @@ fn script_that_controls_or_queries_keepalived_is_a_loss() {
         "\t/etc/init.d/keepalived stop # gives up",
         "kill `pidof keepalived`",
         "UNIT=keepalived",
+        "pkill keepalive",
+        "ps -e | grep [k]eepalived",
         "subprocess.run(['pkill', 'keepalived'])",
     ] {
         let losses = losses_of_script(line);
@@ -337,12 +340,17 @@ fn script_that_controls_or_queries_keepalived_is_a_loss() {
     }
     let inline = imported(&file("", &format!("notify_fault \"/usr/bin/pkill keepalived\"\n{ADDRESS}")));
     assert_lost(&inline, "the command names keepalived");
+    let server =
+        "virtual_server 192.0.2.9 1 {\nreal_server 192.0.2.1 1 {\nnotify_down \"pkill keepalived\"\n}\n}";
+    assert_lost(&imported(&file(server, ADDRESS)), "the command names keepalived");
 }
 
 #[test]
 fn script_that_mentions_keepalived_only_in_a_path_or_a_message_is_no_loss() {
     for line in [
         "# systemctl stop keepalived",
+        "log keepalived is master",
+        "grep keepalive /etc/nginx/nginx.conf",
         "exit 1 # keepalived then lowers the priority",
         "cd /etc/keepalived; test -e /etc/keepalived/down >> /var/log/keepalived.log",
         "if true; then /usr/bin/logger -t keepalived down; fi",
@@ -350,4 +358,12 @@ fn script_that_mentions_keepalived_only_in_a_path_or_a_message_is_no_loss() {
     ] {
         assert_eq!(losses_of_script(line), [""; 0], "{line}");
     }
+}
+
+#[test]
+fn misspelled_priority_gets_a_suggestion() {
+    assert_eq!(
+        remarks(&with_address("", "priorty 150"), "priorty"),
+        ["unknown keyword; did you mean `priority`?"]
+    );
 }

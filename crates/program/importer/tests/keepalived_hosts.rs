@@ -3,6 +3,7 @@
 use crate::{CRM, assert_group, remarks};
 use importer::{HostFile, Import, ParseError};
 use model::NodeName;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 fn instance(name: &str, priority: u8, address: &str, settings: &str) -> String {
@@ -103,6 +104,12 @@ fn included_files_are_read_only_from_the_copy_of_their_host() {
     }
     let of_n1 = import(&format!("{}/n1/web.inc", root.path().display()));
     assert_eq!(importer::lost_parts(&of_n1.findings), ["include on n2 (line 1)"]);
+    std::os::unix::fs::symlink(root.path().join("n1/web.inc"), root.path().join("n2/link.inc")).unwrap();
+    assert_eq!(importer::lost_parts(&import("*.inc").findings), ["include on n2 (line 1)"]);
+
+    std::fs::write(root.path().join("n2/web.inc"), "\nvrrp_instance web {").unwrap();
+    let (index, error) = try_import(["include web.inc"; 2], Some(root.path())).unwrap_err();
+    assert_eq!((index, error.included.as_deref()), (1, Some("web.inc:2")));
 }
 
 #[test]
@@ -118,5 +125,55 @@ fn error_has_the_index_of_its_file() {
     for invalid in ["", CRM, "$A=${A}x\nvrrp_instance ${A} {\n}"] {
         assert_eq!(try_import([&web, invalid], None).unwrap_err().0, 1, "{invalid}");
         assert_eq!(try_import([invalid, &web], None).unwrap_err().0, 0, "{invalid}");
+    }
+}
+
+#[test]
+fn scripts_are_inspected_in_the_copy_of_their_host() {
+    let root = tempfile::tempdir().unwrap();
+    let script = root.path().join("n1/hook.sh");
+    std::fs::create_dir(root.path().join("n1")).unwrap();
+    std::fs::write(&script, "pkill keepalived").unwrap();
+    std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755)).unwrap();
+    for interpreter in ["", "/bin/sh "] {
+        let text =
+            instance("web", 100, "192.0.2.1", &format!("notify \"{interpreter}/etc/keepalived/hook.sh\""));
+        let import = try_import([&text, &text], Some(root.path())).unwrap();
+        let is_missing = |subject| remarks(&import, subject).concat().contains("hook.sh is missing");
+        assert_eq!(["notify on n1", "notify on n2"].map(is_missing), [false, true]);
+        assert_eq!(importer::lost_parts(&import.findings), ["notify on n1 (line 5)"]);
+    }
+}
+
+#[test]
+fn different_interfaces_require_the_prefix_length_of_the_network() {
+    for (address, losses) in
+        [("192.0.2.1/24", 0), ("2001:db8::1/32", 0), ("192.0.2.1", 1), ("2001:db8::1", 1)]
+    {
+        let text = instance("web", 100, address, "");
+        let import = try_import([&text, &text.replace("eth0", "ens3")], None).unwrap();
+        assert_eq!(import.losses().count(), losses, "{address}");
+    }
+}
+
+#[test]
+fn equal_priorities_are_reported_and_the_order_of_the_hosts_does_not_decide_the_failback() {
+    let [preempting, waiting] = ["", "nopreempt"].map(|setting| instance("web", 100, "192.0.2.1", setting));
+    for import in [import_pair(&preempting, &waiting), import_pair(&waiting, &preempting)] {
+        assert_group(&import, "web", &["failback = 'immediate'"]);
+        assert!(import.findings.iter().any(|finding| finding.text.contains("the same priority")));
+    }
+}
+
+#[test]
+fn failover_by_weight_from_a_host_that_does_not_preempt_is_a_loss() {
+    for (weight, losses) in [("weight -20", 1), ("", 0)] {
+        let host = |priority, setting| {
+            instance("web", priority, "192.0.2.1", &format!("{setting}\ntrack_interface {{ eth1 {weight} }}"))
+        };
+        assert_eq!(
+            try_import([&host(100, "nopreempt"), &host(90, "")], None).unwrap().losses().count(),
+            losses
+        );
     }
 }

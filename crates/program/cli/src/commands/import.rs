@@ -69,9 +69,7 @@ pub(crate) fn run(args: &Args, context: &mut Context<'_>) -> Result<Exit, CliErr
     if args.strict && import.losses().next().is_some() {
         return Err(CliError::new("the import is incomplete")
             .because("a resource or a mandatory constraint is missing in the generated configuration")
-            .next(
-                "add the parts that are listed at the top of the file by hand, or remove them from the input",
-            ));
+            .next("follow the advice in the report for each part that is listed under INCOMPLETE"));
     }
     let unusable = || {
         CliError::new("the generated configuration is not valid").next("see `the whole file` in the report")

@@ -2,9 +2,10 @@
 
 use super::addresses;
 use super::commands::{SHELL_KEYWORDS, is_notify_keyword};
-use super::daemon_use::{DaemonSearch, is_executable};
+use super::daemon_use::{DaemonSearch, has_script_extension, is_executable};
+use super::location::Location;
 use super::syntax::{Statement, split_command};
-use crate::report::{Origin, Report};
+use crate::report::Report;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -12,9 +13,9 @@ use std::path::Path;
 const SEARCH_PATH: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
-/// Inspects the commands that were translated. Files are read only if `directory`, the location of the file, is known.
-pub(super) fn report_commands(file: &Statement, directory: Option<&Path>, report: &mut Report) {
-    let mut daemon_search = DaemonSearch::new(directory);
+/// Inspects the commands that were translated. Files are read only if their `location` is known.
+pub(super) fn report_commands(file: &Statement, location: Option<&Location>, report: &mut Report) {
+    let mut daemon_search = DaemonSearch::new(location);
     let changed_words = find_changed_words(file);
     for part in file.block.iter().filter(|part| part.is_read()) {
         for setting in part.block.iter().filter(|setting| setting.is_read()) {
@@ -29,17 +30,19 @@ pub(super) fn report_commands(file: &Statement, directory: Option<&Path>, report
                     report.differs(&origin, format!("the command contains `{word}`, {remark}"));
                 }
             }
-            if let Some(place) = daemon_search.find_use(command) {
+            daemon_search.check_command(command, &origin, report);
+            if let Some(problem) = location.and_then(|location| find_missing_file(command, location)) {
                 let text = format!(
-                    "{place} names keepalived, which no longer runs; to give up the addresses, a check must exit with \
-                     a code other than 0, and its rule must have then = \"never\""
+                    "{problem}; {consequence}, so install it on every node or remove it from the file"
                 );
-                report.lost(&origin, text);
-            }
-            if directory.is_some() {
-                report_missing_program(command, consequence, &origin, report);
+                report.differs(&origin, text);
             }
         }
+    }
+    // A virtual server is not imported, but its scripts may have been the only cause of a failover.
+    let servers = file.all("virtual_server").flat_map(|server| server.all("real_server").chain([server]));
+    for setting in servers.flat_map(|server| server.all("notify_down").chain(server.all("quorum_down"))) {
+        daemon_search.check_command(setting.word(1), &setting.origin(), report);
     }
 }
 
@@ -63,19 +66,20 @@ fn split_into_names(command: &str) -> BTreeSet<&str> {
     words.flat_map(|word| word.split(':').chain([word])).filter(|word| !word.is_empty()).collect()
 }
 
-fn report_missing_program(command: &str, consequence: &str, origin: &Origin, report: &mut Report) {
-    let words = split_command(command).unwrap_or_default();
-    let Some((program, _)) = words.first() else { return };
+/// Describes the program of a command, or the script in its first argument, if that is missing.
+fn find_missing_file(command: &str, location: &Location) -> Option<String> {
+    let words = split_command(command)?;
+    let (program, _) = words.first()?;
     let is_plain_name = program.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
         && !SHELL_KEYWORDS.contains(&program.as_str());
+    let mapped = location.map_path(program);
     // Joining an absolute path replaces the directory.
     if (program.starts_with('/') || is_plain_name)
-        && !SEARCH_PATH.iter().any(|directory| is_executable(&Path::new(directory).join(program)))
+        && !SEARCH_PATH.iter().any(|directory| is_executable(&Path::new(directory).join(&mapped)))
     {
-        let text = format!(
-            "{program} is missing or not executable on this machine; {consequence}, so install it on every node or \
-             remove it from the file"
-        );
-        report.differs(origin, text);
+        return Some(format!("{} is missing or not executable on this machine", mapped.display()));
     }
+    let script = location.map_path(&words.get(1)?.0);
+    (script.is_absolute() && has_script_extension(&script) && !script.exists())
+        .then(|| format!("{} is missing on this machine", script.display()))
 }

@@ -1,45 +1,61 @@
 //! Finds commands and scripts that control or query the keepalived daemon. A check often gives up the address by
 //! stopping the daemon, and then exits with 0. Scripts are read, but never run or quoted.
 
-use super::includes::{locate_in_copy, read_file};
+use super::includes::read_file;
+use super::location::Location;
+use crate::report::{Origin, Report};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Programs whose arguments are only a message.
-const MESSAGE_PROGRAMS: [&str; 6] = ["echo", "logger", "mail", "print", "printf", "wall"];
+const MESSAGE_PROGRAMS: [&str; 7] = ["echo", "log", "logger", "mail", "print", "printf", "wall"];
 /// Words that can precede the program of a shell command.
 const LEADING_KEYWORDS: [&str; 3] = ["then", "else", "do"];
 /// The extensions of scripts that are passed to an interpreter, and so need not be executable.
 const SCRIPT_EXTENSIONS: [&str; 5] = ["sh", "bash", "py", "pl", "rb"];
 
 /// Searches the commands of one host, and reads each script once.
-pub(super) struct DaemonSearch<'d> {
-    /// The location of the host's `keepalived.conf`; `None` if no files are read.
-    directory: Option<&'d Path>,
-    /// The first line that names the daemon, by path.
-    scripts: BTreeMap<String, Option<usize>>,
+pub(super) struct DaemonSearch<'l> {
+    /// `None` if no files are read.
+    location: Option<&'l Location>,
+    /// The first line of each script that names the daemon.
+    scripts: BTreeMap<PathBuf, Option<usize>>,
 }
 
-impl<'d> DaemonSearch<'d> {
-    pub(super) fn new(directory: Option<&'d Path>) -> Self {
-        Self { directory, scripts: BTreeMap::new() }
+impl<'l> DaemonSearch<'l> {
+    pub(super) fn new(location: Option<&'l Location>) -> Self {
+        Self { location, scripts: BTreeMap::new() }
     }
 
-    /// Describes where the command, or a script in it, names the daemon.
-    pub(super) fn find_use(&mut self, command: &str) -> Option<String> {
+    /// Reports a loss if the command, or a script in it, names the daemon.
+    pub(super) fn check_command(&mut self, command: &str, origin: &Origin, report: &mut Report) {
+        let Some(place) = self.find_use(command) else { return };
+        let text = format!(
+            "{place} names keepalived, which no longer moves the addresses; change it, and import again. To give up \
+             the addresses, let a tracked script without `weight` exit with 1"
+        );
+        report.lost(origin, text);
+    }
+
+    fn find_use(&mut self, command: &str) -> Option<String> {
         if names_daemon(command) {
             return Some("the command".to_owned());
         }
-        let directory = self.directory?;
-        let paths = split_words(command).filter(|word| word.starts_with('/'));
-        let mut paths =
-            paths.flat_map(|path| locate_in_copy(directory, path).into_iter().chain([path.to_owned()]));
-        paths.find_map(|path| {
-            let line = *self.scripts.entry(path.clone()).or_insert_with(|| search_script(Path::new(&path)));
-            Some(format!("line {} of {path}", line?))
+        let location = self.location?;
+        absolute_paths(command).map(|path| location.map_path(path)).find_map(|path| {
+            let line = *self.scripts.entry(path.clone()).or_insert_with(|| search_script(&path));
+            Some(format!("line {} of {}", line?, path.display()))
         })
     }
+}
+
+fn absolute_paths(command: &str) -> impl Iterator<Item = &str> {
+    split_words(command).filter(|word| word.starts_with('/') && !word.starts_with("//"))
+}
+
+pub(super) fn has_script_extension(path: &Path) -> bool {
+    path.extension().is_some_and(|given| SCRIPT_EXTENSIONS.iter().any(|known| given == *known))
 }
 
 pub(super) fn is_executable(path: &Path) -> bool {
@@ -48,9 +64,7 @@ pub(super) fn is_executable(path: &Path) -> bool {
 
 /// The number of the first line that names the daemon.
 fn search_script(path: &Path) -> Option<usize> {
-    let has_script_extension =
-        path.extension().is_some_and(|given| SCRIPT_EXTENSIONS.iter().any(|it| given == *it));
-    if !has_script_extension && !is_executable(path) {
+    if !has_script_extension(path) && !is_executable(path) {
         return None;
     }
     let text = read_file(path).ok().filter(|text| !text.starts_with("\x7fELF"))?;
@@ -65,10 +79,13 @@ fn split_words(text: &str) -> impl Iterator<Item = &str> {
 fn names_daemon(line: &str) -> bool {
     let is_comment_start = |index: &usize| line[..*index].chars().next_back().is_none_or(char::is_whitespace);
     let end = line.match_indices('#').map(|(index, _)| index).find(is_comment_start).unwrap_or(line.len());
-    line[..end].split([';', '|', '&']).any(|command| {
+    // The patterns of `grep` and `pkill` often have brackets, or only a part of the name.
+    let (code, kills) = (line[..end].replace("[k]", "k"), line[..end].contains("kill"));
+    code.split([';', '|', '&']).any(|command| {
         let mut words = split_words(command).skip_while(|word| LEADING_KEYWORDS.contains(word)).peekable();
         let program = words.peek().and_then(|program| program.rsplit('/').next()).unwrap_or_default();
-        !MESSAGE_PROGRAMS.contains(&program) && words.any(is_daemon)
+        !MESSAGE_PROGRAMS.contains(&program)
+            && words.any(|word| is_daemon(word) || kills && word == "keepalive")
     })
 }
 

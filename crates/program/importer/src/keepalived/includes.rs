@@ -6,28 +6,17 @@ use std::path::{Path, PathBuf};
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const FILES_MAX: usize = 4_096;
-const CONFIG_DIRECTORY: &str = "/etc/keepalived";
 
 /// Whether the word is `include` or one of its variants, which differ only in the errors that they report.
 pub(super) fn is_keyword(word: &str) -> bool {
     word.strip_prefix("include").is_some_and(|variant| ["", "r", "m", "w", "b", "a"].contains(&variant))
 }
 
-/// Translates a path of another host, whose configuration directory was copied to `copy`. Returns `None` if it is an
-/// absolute path outside that directory.
-pub(super) fn locate_in_copy(copy: &Path, path: &str) -> Option<String> {
-    let given = Path::new(path);
-    if given.is_relative() || given.starts_with(copy) {
-        return Some(path.to_owned());
-    }
-    Some(copy.join(given.strip_prefix(CONFIG_DIRECTORY).ok()?).display().to_string())
-}
-
 /// The paths that match a pattern with wildcards, sorted. A path without wildcards is returned even if it is missing.
-pub(super) fn find_files(directory: &Path, pattern: &str) -> io::Result<Vec<PathBuf>> {
+pub(super) fn find_files(directory: &Path, pattern: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = vec![directory.to_owned()];
     let mut has_wildcard = false;
-    for component in Path::new(pattern) {
+    for component in pattern {
         let text = component.to_string_lossy();
         if !text.contains(['*', '?', '[', '{']) {
             paths.iter_mut().for_each(|path| path.push(component));

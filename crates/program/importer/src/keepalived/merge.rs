@@ -88,9 +88,38 @@ fn clamping_affects_order(views: &Views<'_>) -> bool {
     })
 }
 
+/// Reports where the group would choose another owner than VRRP. It has the preemption of the host `best`.
+fn report_election(views: &Views<'_>, best: &HostGroup, report: &mut Report) {
+    let groups = || views.iter().map(|(_, group)| *group);
+    if groups().any(|other| other.preempt_delay_ms != best.preempt_delay_ms) {
+        let has_weights = groups().flat_map(|group| &group.tracks).any(|(track, _)| track.score.is_some());
+        if has_weights && best.preempt_delay_ms.is_none() {
+            let text = "another host preempts this one when weights change their order, but a group that does not fail \
+                        back ignores scores while it runs; remove `weight` or `nopreempt`, and import again";
+            report.lost(&best.origin, text);
+        } else {
+            let text = "the hosts preempt differently; the setting of this host, which has the highest priority, applies to all";
+            report.differs(&best.origin, text);
+        }
+    }
+    if groups().filter(|other| other.priority == best.priority).count() > 1 {
+        let text = "another host has the same priority, and its IP address does not break the tie as in VRRP; to prefer \
+                    a node, raise its score";
+        report.differs(&best.origin, text);
+    }
+    if clamping_affects_order(views) {
+        let text = format!(
+            "keepalived limits the sum of priority and weights to the range {EFFECTIVE_PRIORITY_MIN} to \
+             {EFFECTIVE_PRIORITY_MAX}, but scores have no such limit; when the sum is outside that range, the group may \
+             run on a different node"
+        );
+        report.differs(&best.origin, text);
+    }
+}
+
 impl Merger<'_> {
     fn group_section(&mut self, views: &Views<'_>) -> Option<Section> {
-        let (_, best) = views.iter().max_by_key(|(_, group)| group.priority)?;
+        let (_, best) = views.iter().max_by_key(|(_, group)| (group.priority, group.preempt_delay_ms))?;
         let (_, first) = views.first()?;
         let mut group = Section::named("[[group]]", &first.name, &best.origin);
         for (_, renamed) in views.iter().filter(|(_, other)| other.name != first.name) {
@@ -103,18 +132,7 @@ impl Merger<'_> {
         if let Some(delay_ms) = best.preempt_delay_ms.filter(|ms| *ms >= 100) {
             group.set_text("failback_delay", &format_duration(delay_ms));
         }
-        if views.iter().any(|(_, other)| other.preempt_delay_ms != best.preempt_delay_ms) {
-            let text = "the hosts preempt differently; the setting of the host with the highest priority applies to all";
-            self.report.differs(&best.origin, text);
-        }
-        if clamping_affects_order(views) {
-            let text = format!(
-                "keepalived limits the sum of priority and weights to the range {EFFECTIVE_PRIORITY_MIN} to \
-                 {EFFECTIVE_PRIORITY_MAX}, but scores have no such limit; when the sum is outside that range, the \
-                 group may run on a different node"
-            );
-            self.report.differs(&best.origin, text);
-        }
+        report_election(views, best, self.report);
         self.set_owners(&mut group, views);
         let resources = self.resource_sections(views, &best.origin);
         group.children.extend(resources);
@@ -214,7 +232,15 @@ impl Merger<'_> {
                 );
             } else if common.iter().all(|(known, _)| known.network != item.network) {
                 let text = "the options differ between the hosts; each node uses the interface that has an address in this network";
-                self.report.differs(origin, text);
+                let host_prefix = if item.network.contains(':') { "/128" } else { "/32" };
+                if item.network.ends_with(host_prefix) {
+                    self.report.lost(
+                        origin,
+                        format!("{text}, so replace {host_prefix} with the prefix length of the network"),
+                    );
+                } else {
+                    self.report.differs(origin, text);
+                }
                 common.push((Address { interface: None, ..item.clone() }, origin));
             }
         }

@@ -1,5 +1,6 @@
 //! Expands a `keepalived.conf` for one host: comments, `@host`, `$NAME=`, `~SEQ`, `~LST` and `include`.
 
+use super::location::Location;
 use super::{HostFile, includes};
 use crate::limits;
 use crate::report::{Origin, ParseError, Report};
@@ -77,6 +78,10 @@ pub(super) struct Position {
 }
 
 impl Position {
+    pub(super) fn parse_error(&self, reason: &'static str) -> ParseError {
+        ParseError { included: self.included.clone(), ..ParseError::new(self.line, reason) }
+    }
+
     pub(super) fn origin(&self, subject: &str) -> Origin {
         let suffix = self.included.as_ref().map(|place| format!(" in {place}")).unwrap_or_default();
         let host = self.file_owner.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
@@ -93,13 +98,13 @@ pub(super) struct Line {
 /// Expands the file for each host that it names. If it names fewer than two, there must be others.
 pub(super) fn read_for_each_host(
     text: &str,
-    directory: Option<&Path>,
+    location: Option<&Location>,
     report: &mut Report,
 ) -> Result<Vec<(Host, Vec<Line>)>, ParseError> {
     let (mut readings, mut hosts) = (BTreeMap::new(), BTreeSet::from([None]));
     let mut budget = Budget::default();
     while let Some(host) = hosts.iter().find(|host| !readings.contains_key(*host)).cloned() {
-        let mut reader = Reader::new(host.as_deref(), directory, &mut budget, report);
+        let mut reader = Reader::new(host.as_deref(), location, &mut budget, report);
         reader.read_text(text, None, 0)?;
         let Reader { lines, named_hosts, .. } = reader;
         hosts.extend(named_hosts.into_keys().map(Some));
@@ -117,14 +122,13 @@ pub(super) fn read_for_each_host(
 /// Expands the file of one host. `nodes` are all hosts whose files are imported.
 pub(super) fn read_own_file(
     file: &HostFile<'_>,
+    location: Option<&Location>,
     nodes: &[&str],
     budget: &mut Budget,
     report: &mut Report,
 ) -> Result<Vec<Line>, ParseError> {
     let host = Some(file.node.as_str());
-    let copied_directory = file.directory.and_then(|directory| std::path::absolute(directory).ok());
-    let mut reader =
-        Reader { file_owner: host, copied_directory, ..Reader::new(host, file.directory, budget, report) };
+    let mut reader = Reader { file_owner: host, ..Reader::new(host, location, budget, report) };
     reader.read_text(file.text, None, 0)?;
     let Reader { lines, named_hosts, .. } = reader;
     for (name, position) in named_hosts.iter().filter(|(name, _)| !nodes.contains(&name.as_str())) {
@@ -146,8 +150,7 @@ struct Reader<'r> {
     host: Option<&'r str>,
     /// See [`Position::file_owner`].
     file_owner: Option<&'r str>,
-    /// The directory of the main file, if each host has its own. It stands for that host's `/etc/keepalived`.
-    copied_directory: Option<PathBuf>,
+    location: Option<&'r Location>,
     /// The hosts that conditions have named so far, each with its first condition.
     named_hosts: BTreeMap<String, Position>,
     /// The directory of the file that is being read.
@@ -161,7 +164,7 @@ struct Reader<'r> {
 impl<'r> Reader<'r> {
     fn new(
         host: Option<&'r str>,
-        directory: Option<&Path>,
+        location: Option<&'r Location>,
         budget: &'r mut Budget,
         report: &'r mut Report,
     ) -> Self {
@@ -171,9 +174,9 @@ impl<'r> Reader<'r> {
         Self {
             host,
             file_owner: None,
-            copied_directory: None,
+            location,
             named_hosts: BTreeMap::new(),
-            directory: directory.map(Path::to_owned),
+            directory: location.map(|location| location.directory().to_owned()),
             variables: variables.collect(),
             lines: Vec::new(),
             budget,
@@ -212,7 +215,7 @@ impl<'r> Reader<'r> {
         let (text, depth) = (text.trim(), depth + 1);
         self.budget.expanded_bytes += text.len() + 1;
         if depth > DEPTH_MAX || self.budget.expanded_bytes > EXPANDED_BYTES_MAX {
-            return Err(ParseError::new(position.line, "this line is recursive or expands to too much text"));
+            return Err(position.parse_error("this line is recursive or expands to too much text"));
         }
         let (first, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         if let Some(condition) = first.strip_prefix('@').filter(|condition| !condition.contains('$')) {
@@ -274,22 +277,24 @@ impl<'r> Reader<'r> {
 
     fn include(&mut self, pattern: &str, position: &Position, depth: usize) -> Result<(), ParseError> {
         let origin = position.origin("include");
-        let Some(directory) = self.directory.clone() else {
+        let Some((location, directory)) = self.location.zip(self.directory.clone()) else {
             self.report
                 .lost(&origin, "included files are not read, because the location of this file is unknown");
             return Ok(());
         };
         let advice = "run the import on the keepalived host, or copy the included files too";
-        let located = match &self.copied_directory {
-            Some(copy) => includes::locate_in_copy(copy, pattern),
-            None => Some(pattern.to_owned()),
+        let foreign = |path: &Path| {
+            format!(
+                "{} leads out of this host's directory; put a copy of the file there, and include that",
+                path.display()
+            )
         };
-        let Some(pattern) = located else {
-            let text = format!("{pattern} may differ between the hosts; include a copy by its relative path");
-            self.report.lost(&origin, text);
+        let mapped = location.map_path(pattern);
+        if location.leaves_copy(&directory.join(&mapped)) {
+            self.report.lost(&origin, foreign(&mapped));
             return Ok(());
-        };
-        let paths = includes::find_files(&directory, &pattern).unwrap_or_else(|error| {
+        }
+        let paths = includes::find_files(&directory, &mapped).unwrap_or_else(|error| {
             self.report.lost(&origin, format!("cannot list {pattern}: {error}; {advice}"));
             Vec::new()
         });
@@ -298,6 +303,7 @@ impl<'r> Reader<'r> {
         }
         for path in paths {
             match includes::read_file(&path) {
+                _ if location.leaves_copy(&path) => self.report.lost(&origin, foreign(&path)),
                 Ok(text) => {
                     let name = path.strip_prefix(&directory).unwrap_or(&path).display().to_string();
                     self.directory = path.parent().map(Path::to_owned);

@@ -182,7 +182,7 @@ struct Parser {
 
 impl Parser {
     fn read_line(&mut self, line: &Line) -> Result<(), ParseError> {
-        let error = |reason| ParseError::new(line.position.line, reason);
+        let error = |reason| line.position.parse_error(reason);
         let (mut rest, mut begins) = (line.text.trim_start(), true);
         while !rest.is_empty() {
             let keyword = self.current.block.last().filter(|_| !begins).map_or("", |last| last.word(0));
@@ -230,6 +230,6 @@ pub(super) fn parse(lines: &[Line]) -> Result<Statement, ParseError> {
     if parser.outer.is_empty() {
         Ok(parser.current)
     } else {
-        Err(ParseError::new(parser.current.position.line, "the file ends inside this block"))
+        Err(parser.current.position.parse_error("the file ends inside this block"))
     }
 }

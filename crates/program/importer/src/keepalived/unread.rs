@@ -35,6 +35,9 @@ const ESSENTIAL_BLOCKS: [&str; 10] = [
     "track_file",
 ];
 
+/// Other keywords whose misspellings are recognized.
+const COMMON_SETTINGS: [&str; 4] = ["unicast_peer", "priority", "nopreempt", "preempt_delay"];
+
 /// The greatest edit distance between a keyword and a misspelling of it.
 const TYPO_EDITS_MAX: usize = 2;
 
@@ -142,14 +145,14 @@ fn report_unknown(statement: &Statement, report: &mut Report) {
         known.len().abs_diff(keyword.len()) <= TYPO_EDITS_MAX
             && strsim::osa_distance(known, keyword) <= TYPO_EDITS_MAX
     };
+    if let Some(known) = COMMON_SETTINGS.into_iter().filter(|known| *known != keyword).find(is_similar) {
+        return report.no_equivalent(&origin, format!("unknown keyword; did you mean `{known}`?"));
+    }
     match ESSENTIAL_BLOCKS.into_iter().filter(|_| has_contents).find(is_similar) {
         Some(known) if known == keyword => {
             report.lost(&origin, "this block is not valid here; check the braces");
         }
         Some(known) => report.lost(&origin, format!("unknown keyword; did you mean `{known}`?")),
-        None if is_similar(&"unicast_peer") => {
-            report.no_equivalent(&origin, "unknown keyword; did you mean `unicast_peer`?");
-        }
         None if lists_addresses(statement) => {
             report.lost(
                 &origin,

@@ -42,7 +42,7 @@ fn invalid_host_arguments_are_rejected_without_output() {
         ("n1=a.conf n1=a.conf", 2, "given twice"),
         (&["n1=a.conf"; 1_001].join(" "), 2, "at most 1000 nodes"),
         ("--compare n1=a.conf n2=a.conf", 2, "one CIB"),
-        ("n1=a.conf", 1, "n2=n2/keepalived.conf"),
+        ("n1=a.conf", 1, "at least two hosts"),
         ("n1=a.conf n2=missing", 1, "cannot import missing"),
         ("n1=a.conf n2=cib.xml", 1, "cannot import cib.xml"),
     ] {

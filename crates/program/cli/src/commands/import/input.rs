@@ -21,9 +21,12 @@ pub(super) struct Input<'a> {
 
 impl<'a> Input<'a> {
     pub(super) fn read(path: &'a Path) -> Result<Self, CliError> {
-        let next =
-            if path.to_string_lossy().contains('=') { HOSTS_EXAMPLE } else { "steadfast import --help" };
-        let bytes = read_input(path).map_err(|error| cannot_import(path).because(error).next(next))?;
+        let bytes = read_input(path).map_err(|error| match split_argument(path) {
+            Ok(_) if error.kind() == std::io::ErrorKind::NotFound => cannot_import(path)
+                .because("there is no such file, and NODE=FILE needs at least two hosts")
+                .next(HOSTS_EXAMPLE),
+            _ => cannot_import(path).because(error).next("steadfast import --help"),
+        })?;
         if let Some(command) = importer::decompression_step(&bytes, path) {
             return Err(cannot_import(path).because("the input is compressed").next(command));
         }
@@ -44,7 +47,10 @@ impl<'a> Input<'a> {
             true => LIMIT_ADVICE.to_owned(),
             false => importer::next_step(&self.text, self.path),
         };
-        cannot_import(self.path).because(format!("line {}: {}", error.line, error.reason)).next(next)
+        let included = error.included.as_ref().map(|place| format!(", in {place}")).unwrap_or_default();
+        cannot_import(self.path)
+            .because(format!("line {}{included}: {}", error.line, error.reason))
+            .next(next)
     }
 }
 
