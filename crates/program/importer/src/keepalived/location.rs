@@ -7,7 +7,7 @@ const CONFIG_DIRECTORY: &str = "/etc/keepalived";
 /// The directory of the main file, which stands for `/etc/keepalived` if it is a copy.
 #[derive(Debug, Clone)]
 pub(super) enum Location {
-    /// The file is imported alone. Paths refer to this machine if it runs keepalived.
+    /// The file is imported alone. Paths refer to this machine, unless only this directory has a `keepalived.conf`.
     Alone(PathBuf),
     /// Each host has its own copy. The files of this machine belong to at most one of them.
     Copy(PathBuf),
@@ -26,8 +26,11 @@ impl Location {
     /// The path or pattern under which this machine has the host's file.
     pub(super) fn map_path(&self, path: &str) -> PathBuf {
         let (path, directory) = (Path::new(path), self.directory());
+        let has_main_file = |directory: &Path| directory.join("keepalived.conf").exists();
         let is_original = match self {
-            Self::Alone(_) => path.exists() || Path::new(CONFIG_DIRECTORY).join("keepalived.conf").exists(),
+            Self::Alone(_) => {
+                path.exists() || has_main_file(CONFIG_DIRECTORY.as_ref()) || !has_main_file(directory)
+            }
             Self::Copy(_) => false,
         };
         match path.strip_prefix(CONFIG_DIRECTORY) {
