@@ -174,9 +174,7 @@ fn witness_stores_neither_the_configuration_nor_the_ca_key() {
     n1.wait_for_event(events::CallerNotAuthorized::ENTRY);
 
     // The witness rejects a node's other requests with a problem document.
-    let identity = n1.identity();
-    let proof = ClientCertificate { certificate: &identity.certificate, key: identity.key.expose_secret() };
-    let stream = n1.connect(&n3.address(), &identity.ca_certificate, Some(&proof));
+    let stream = n1.connect_to_witness(&n3.address());
     let response = exchange(stream, &request("POST", "/peer/v1/events", "", "{}"));
     assert_eq!((response.status, response.problem().kind), (404, api::ProblemKind::NotFound));
 }

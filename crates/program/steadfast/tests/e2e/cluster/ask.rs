@@ -68,7 +68,23 @@ impl Node<'_> {
         ca: &str,
         proof: Option<&ClientCertificate<'_>>,
     ) -> StreamOwned<ClientConnection, TcpStream> {
-        let connection = tls_client(ca, proof);
+        self.connect_with(to, tls_client(ca, proof))
+    }
+
+    /// Connects to a witness as this node.
+    pub(crate) fn connect_to_witness(self, to: &str) -> StreamOwned<ClientConnection, TcpStream> {
+        let identity = self.identity();
+        let proof =
+            ClientCertificate { certificate: &identity.certificate, key: identity.key.expose_secret() };
+        let name = peer_network::tls::witness_name(identity.cluster);
+        self.connect_with(to, tls_client_for(&name, &identity.ca_certificate, Some(&proof)))
+    }
+
+    fn connect_with(
+        self,
+        to: &str,
+        connection: ClientConnection,
+    ) -> StreamOwned<ClientConnection, TcpStream> {
         let stream = self.within(|| TcpStream::connect(to)).unwrap();
         stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
@@ -78,6 +94,10 @@ impl Node<'_> {
 
 /// Creates a TLS client that trusts the cluster CA `ca`.
 pub(crate) fn tls_client(ca: &str, proof: Option<&ClientCertificate<'_>>) -> ClientConnection {
+    tls_client_for(api::client::SERVER_NAME, ca, proof)
+}
+
+fn tls_client_for(server_name: &str, ca: &str, proof: Option<&ClientCertificate<'_>>) -> ClientConnection {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -91,7 +111,7 @@ pub(crate) fn tls_client(ca: &str, proof: Option<&ClientCertificate<'_>>) -> Cli
             config.with_client_auth_cert(chain, key).unwrap()
         }
     };
-    let name = ServerName::try_from(api::client::SERVER_NAME).unwrap();
+    let name = ServerName::try_from(server_name.to_owned()).unwrap();
     ClientConnection::new(Arc::new(config), name).unwrap()
 }
 
