@@ -166,6 +166,7 @@ fn compare(
     before: Option<usize>,
     timeline: &[Option<usize>],
     has_broken_link: bool,
+    counted_as_down: bool,
 ) -> Result<&'static str, String> {
     if forecast.protection == ProtectionState::Inactive {
         return Ok("inactive");
@@ -173,6 +174,9 @@ fn compare(
     let loss = forecast.losses.iter().find(|loss| loss.node == node_name(lost));
     let (kind, is_right) = match loss {
         _ if before.is_none() => ("running", false),
+        // The forecast omits a node that already counts as down, although it may still vote. A protected group must not
+        // depend on that vote.
+        None if counted_as_down && forecast.protection == ProtectionState::Unprotected => ("omitted", true),
         None => ("unaffected", timeline.iter().all(|node| *node == before)),
         // A link that fails in one direction or for one protocol may still carry a quorum, and a node that the leader
         // cannot reach may reach the others. The leader cannot know either, so its forecast assumes the worst.
@@ -205,11 +209,13 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
         assert_eq!(world.lock().oracle.violations, Vec::<String>::new(), "seed {seed}");
         let Some(leader) = leader else { return Vec::new() };
         let counts = world.lock().resource_counts(leader);
-        let ((forecast, has_broken_link), before, lost) = {
+        let ((forecast, has_broken_link), before, lost, counted_as_down) = {
             let mut world = world.lock();
             let up: Vec<usize> = (0..kind.nodes).filter(|node| world.machines[*node].up).collect();
             let lost = up[world.rng.index(up.len())];
-            let result = (world.forecast(leader, distort), world.serving_nodes(&counts), lost);
+            let counted_as_down = !world.with_inputs(leader, |inputs| inputs.observed.is_available(id(lost)));
+            let result =
+                (world.forecast(leader, distort), world.serving_nodes(&counts), lost, counted_as_down);
             world.cut_power(lost);
             result
         };
@@ -224,8 +230,8 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
         let world = world.lock();
         assert_eq!(world.oracle.violations, Vec::<String>::new(), "seed {seed}");
         let result = |(index, group): (usize, &model::desired::GroupSpec)| {
-            let compared =
-                compare(forecast.get(&group.name)?, lost, before[index], &timelines[index], has_broken_link);
+            let (forecast, timeline) = (forecast.get(&group.name)?, &timelines[index]);
+            let compared = compare(forecast, lost, before[index], timeline, has_broken_link, counted_as_down);
             Some(
                 compared.map_err(|error| {
                     format!("seed {seed}, {} lost, {}: {error}", node_name(lost), group.name)

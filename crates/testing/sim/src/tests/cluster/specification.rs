@@ -50,6 +50,9 @@ pub(crate) fn resource(
     };
     let parameters = match kind {
         "ip-address" => [("address".to_owned(), Value::Text("10.0.0.9/24".to_owned()))].into(),
+        // If two programs were equal, an edit that removes one and restores the other would be a rename, which only
+        // `swarm` simulates.
+        "process" => [("command".to_owned(), Value::List(vec![format!("/usr/bin/{name}")]))].into(),
         _ => BTreeMap::new(),
     };
     let (name, kind) = (ResourceName::new(name).unwrap(), kind.parse().unwrap());
@@ -73,7 +76,6 @@ pub(crate) fn group(name: &str, resources: Vec<ResourceSpec>) -> GroupSpec {
 fn default_program(name: &str, dependency: Option<&str>) -> ResourceSpec {
     let mut program = resource(name, "process", Exclusive::Process, dependency);
     program.policy.default_exclusive = true;
-    program.parameters.insert("command".to_owned(), Value::List(vec!["/usr/bin/shop".to_owned()]));
     program
 }
 

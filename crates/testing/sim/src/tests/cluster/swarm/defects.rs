@@ -16,6 +16,9 @@ const RECOVERY_MAX_US: u64 = 20_000_000;
 /// The time after the last fault for which the administrator leaves a problem to the cluster.
 const RESPONSE_DELAY_US: u64 = 8_000_000;
 
+/// The same from the beginning of the recovery. Each failure of a broken database counts as another fault.
+const RESPONSE_DELAY_MAX_US: u64 = 90_000_000;
+
 /// A permanent defect of one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Defect {
@@ -102,8 +105,9 @@ impl World {
     }
 
     /// Follows the remedies in the reports of the instances.
-    pub(super) fn repair_databases(&mut self) {
-        if self.now_us < self.swarm.disturbed_until_us + RESPONSE_DELAY_US {
+    pub(super) fn repair_databases(&mut self, recovery_began_us: u64) {
+        let latest_us = recovery_began_us + RESPONSE_DELAY_MAX_US;
+        if self.now_us < latest_us.min(self.swarm.disturbed_until_us + RESPONSE_DELAY_US) {
             return;
         }
         for node in self.current_nodes().collect::<Vec<_>>() {

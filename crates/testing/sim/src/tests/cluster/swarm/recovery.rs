@@ -87,7 +87,7 @@ impl World {
             return Err("the administrator's commands do not take effect".to_owned());
         }
         self.help_if_permitted(leader, &config);
-        self.repair_databases();
+        self.repair_databases(began_us);
         self.check_assets(&config)?;
         self.check_replicas()?;
         // Such a resource still serves clients, until its termination is retried. Its group may have been removed.
