@@ -20,7 +20,8 @@ const USED_EVERYWHERE: &str = "nonpoison";
 const USED_FOR_FILES: &str = "optional-fs";
 
 /// Crates of pure decisions: values in, values out.
-const PURE: [&str; 14] = [
+const PURE: [&str; 15] = [
+    "arbitration",
     "articles",
     "baselines",
     "continuity",

@@ -96,6 +96,7 @@ pub(super) static PARTS: &[Part] = &[
     chaos_part("chaos-postgresql-witness", "postgresql --topology witness"),
     chaos_part("chaos-redis", "redis --topology three-nodes"),
     chaos_part("chaos-redis-witness", "redis --topology witness"),
+    chaos_part("chaos-without-quorum", "haproxy --without-quorum"),
     chaos_part("chaos-nftables", "process --gate nftables"),
     chaos_part("chaos-own-kernels", "postgresql --topology witness --own-kernels --steps 30"),
     chaos_part("chaos-drbd", "drbd --steps 30"),

@@ -74,9 +74,11 @@ impl GroupStatus {
 }
 
 impl Status {
-    /// Whether the cluster has several nodes and quorum, but no vote to spare.
+    /// Whether the cluster has several nodes and quorum, but no vote to spare, unless all its groups run without quorum.
     pub fn lacks_spare_vote(&self) -> bool {
-        self.quorum.has && self.quorum.present <= self.quorum.needed && self.nodes.len() > 1
+        let needs_quorum =
+            self.groups.is_empty() || self.groups.iter().any(|group| !group.runs_without_quorum);
+        needs_quorum && self.quorum.has && self.quorum.present <= self.quorum.needed && self.nodes.len() > 1
     }
 
     /// Combines the forecasts of all groups.

@@ -61,6 +61,7 @@ macro_rules! catalogue {
     (@absent $absent:literal) => { Some($absent) };
 }
 
+pub mod arbitration;
 pub mod components;
 pub mod configuration;
 pub mod daemon;
@@ -91,6 +92,7 @@ pub(crate) const TOPICS: &[&[&Entry]] = &[
     os_updates::ENTRIES,
     files::ENTRIES,
     groups::ENTRIES,
+    arbitration::ENTRIES,
     migration::ENTRIES,
     security::ENTRIES,
     configuration::ENTRIES,

@@ -9,6 +9,7 @@
 //! the takeover wait. And because plans use the wall clock, which can jump, it checks the wait against the caller's
 //! monotonic clock (`may_take_over`) before it assigns a group to another node.
 
+use crate::arbitrated::recording;
 use crate::migration;
 use crate::order::{InstanceReport, Order, Reports, is_newcomer_failure};
 use crate::primaries::{is_superseded, would_lose_designation};
@@ -188,6 +189,7 @@ impl Executor {
             .revoke_or_release()
             .chain(inputs.withdraw_primaries(plan))
             .chain(inputs.designate_running_primaries())
+            .chain(recording::record_owners(inputs))
             .chain(steps_to_dispatch(plan).filter_map(|step| inputs.dispatch_for_step(plan, step)));
         for (key, dispatch) in desired {
             // A node that was ordered to promote may be promoting although it has not reported that yet.
@@ -520,7 +522,7 @@ impl ExecutorInputs<'_> {
             let group = step.group.clone();
             return Some((key, Dispatch::SetPrimary { group, node, generation, primary: false }));
         }
-        if self.is_in_progress(step, node) {
+        if self.is_in_progress(step, node) || recording::defers_step(self.state, step, node, report) {
             return None;
         }
         let names = &self.state.runtime_names;

@@ -56,7 +56,7 @@ fn former_holders(state: &ClusterState, name: &NodeName) -> Vec<NodeId> {
     let named =
         state.evicted.iter().filter(|(_, evicted_node)| evicted_node.name == *name).map(|(id, _)| *id);
     let is_unconfirmed = |id: &NodeId| state.unconfirmed_old_nodes().any(|old| old == *id);
-    let may_write = |id: &NodeId| !lost_disk_groups(state, *id).is_empty();
+    let may_write = |id: &NodeId| !lost_disk_groups(state, *id).is_empty() || state.awaits_withdrawal_on(*id);
     named
         .filter(|id| is_unconfirmed(id) || may_write(id) || instances_on(state, *id).next().is_some())
         .collect()

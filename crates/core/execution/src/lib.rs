@@ -21,6 +21,7 @@
 //! Placement (crate `planner`), lease accounting (crate `lease`) and all I/O are outside this crate.
 //! Read next: [`order`], [`runner`], [`executor`]; then [`leader`] and [`member`], the loops that drive them.
 
+pub mod arbitrated;
 pub mod config_change;
 pub mod digest;
 pub mod drill;

@@ -103,6 +103,9 @@ pub struct InstanceReport {
     /// The findings about the resources that run. Since protocol 5.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub observations: BTreeMap<ResourceName, crate::observation::Observation>,
+    /// The state of the group's arbitration, if the node takes part in it. Since protocol 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arbitration: Option<Box<crate::arbitrated::ArbitrationReport>>,
 }
 
 impl InstanceReport {

@@ -4,6 +4,7 @@
 //! The view keeps both, so an instance may be owned but not running, or running but not owned. If a node is up but has
 //! not reported yet, its resources are in an unknown state, and the planner orders a probe.
 
+use crate::arbitrated::recording;
 use crate::order::{InstanceReport, Reports, is_newcomer_failure};
 use crate::primaries::{is_superseded, would_lose_designation};
 use crate::replicas::ReplicatedGroup;
@@ -23,9 +24,10 @@ pub fn group_views(
     takeover: impl Fn(&GroupName, NodeId, &OwnershipRecord) -> Takeover,
 ) -> BTreeMap<GroupName, GroupView> {
     let empty = GroupRecord::default();
+    let sources = Sources { state, reports, availabilities };
+    let live_reports: Vec<_> = reports.iter().filter(|report| sources.is_up(report.node)).collect();
     let views = state.spec.groups.iter().map(|spec| {
         let record = state.groups.get(&spec.name).unwrap_or(&empty);
-        let sources = Sources { state, reports, availabilities };
         let instances = sources.instance_nodes(spec, record).into_iter().filter_map(|node| {
             let copy = sources.instance_view(spec, node, record.ownerships.get(&node))?;
             let takeover =
@@ -53,6 +55,7 @@ pub fn group_views(
             group.restrict_promotions(&mut view);
         }
         view.replication.vetoes.extend(sources.superseded_primaries(spec, record));
+        recording::add_to_view(state, spec, &live_reports, &mut view);
         (spec.name.clone(), view)
     });
     views.collect()
@@ -87,6 +90,7 @@ pub fn not_ready(state: &ClusterState, reports: &Reports, node: NodeId) -> Vec<N
     let problems = obstructed_resources(state, reports, node).chain(corrupt_resources(state, node));
     problems
         .chain(crate::files::outdated_groups(state, node))
+        .chain(recording::list_obstructed(state, reports, node))
         .chain(crate::drill::doubts(state, reports, node))
         .collect()
 }
@@ -230,7 +234,9 @@ impl Sources<'_> {
     ) -> Option<InstanceView> {
         let report = self.reports.latest(node).filter(|_| self.is_up(node));
         let copy = report.and_then(|report| report.groups.get(&spec.name));
-        let is_stale = copy.is_some_and(|copy| self.is_stale(spec, copy, record));
+        let needs_record =
+            |copy: &&InstanceReport| !(spec.runs_without_quorum() && recording::has_lease(node, copy));
+        let is_stale = copy.filter(needs_record).is_some_and(|copy| self.is_stale(spec, copy, record));
         let resources = match (report, copy) {
             (Some(_), Some(copy)) => {
                 let states = copy.resources.iter().filter(|(_, resource)| resource.state != State::Offline);

@@ -3,11 +3,10 @@
 //! The input is the gate and watchdog that the cluster database records for the *owner*, because the owner cannot be
 //! queried once it is lost. Crate `lease` computes the wait itself ([`lease::Bound`]).
 
-mod confined;
 mod reservation;
 
-pub use confined::{GateGap, gate_gap, is_confined_agent, needs_confirmation};
 pub use model::catalogue::GateScope;
+pub use model::desired::{GateGap, gate_gap, is_confined_agent, needs_confirmation};
 
 use lease::bound::Remedy;
 use lease::{Bound, Enforcement, FencingCapabilities, LeaseConfig, ProtectionNeed, Settings, Wait, Watchdog};
@@ -234,6 +233,7 @@ pub fn compute_takeover_bound<'s>(
     let former = record.iter().flat_map(|record| &record.former);
     let former: Vec<&ResourceSpec> =
         former.filter(|old| !old.stopped_on.contains(&owner)).map(|old| &old.spec).collect();
+    let needs_no_quorum = state.spec.group(group).is_some_and(GroupSpec::runs_without_quorum);
     let fencing = || fencing_capabilities(settings, capabilities);
     let wait =
         |it: &Requirement| Bound::new(settings, fencing(), &[it.to_need(capabilities)]).takeover_wait();
@@ -244,6 +244,10 @@ pub fn compute_takeover_bound<'s>(
             |spec| Requirement::new(spec, need.exclusive, gap).with_reservation(spec, reservations),
         );
         let mut is_outdated = configured.is_some_and(|spec| !is_configured(spec, need));
+        // The group tolerates two instances, so a resource that no gate covers waits for the arbitration, not for a fence.
+        if !is_outdated && needs_no_quorum && demand.to_need(capabilities).enforcement == Enforcement::None {
+            (demand.exclusive, demand.gap) = (Exclusive::None, None);
+        }
         // Until it is restarted, a resource may be of an earlier type, which the current type's gate does not cover.
         for former in former.iter().filter(|former| former.name == need.resource) {
             let earlier = Requirement::new(former, former.exclusive, gap);

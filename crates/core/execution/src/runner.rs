@@ -24,6 +24,7 @@
 //! * `lifecycle`: the states of groups and resources, and their transitions. `admission`: those of newcomers.
 //! * `groups`: all groups, and their indexes. `local_group`, `local_resource`, `resource_map`: the state of each.
 //! * `ownerships`: the generations that may be opened. `gates`: which group controls each gate.
+//! * `arbitrated_leases`: the groups that run without quorum, to which the rules on generations do not apply.
 //! * `configuration`, `records`, `local_migration`: what the database says about this node.
 //! * `notes`: start notes, which record the parameters with which resources were started.
 //! * `control`: the calls to one resource. `diagnosis`, `failed_checks`, `role_recovery`: what follows its failures.
@@ -35,6 +36,7 @@
 
 mod activity;
 mod admission;
+mod arbitrated_leases;
 mod backlog;
 mod configuration;
 mod control;
@@ -87,6 +89,7 @@ pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;
 pub use watchdog::WatchdogDeadline;
 
+pub(crate) use arbitrated_leases::Presence;
 pub(crate) use standby_checks::{is_self_contained, provides_storage};
 
 use control::{GroupFacts, ResourceControl};
@@ -126,6 +129,7 @@ pub struct Runner {
     /// The latest time at which a lease granted to a previous incarnation can expire.
     previous_lease_bound: Moment,
     holder: LeaseHolder,
+    arbitrated: arbitrated_leases::ArbitratedLeases,
     ownerships: ownerships::Ownerships,
     configuration: configuration::Configuration,
     records: records::Records,
@@ -156,6 +160,7 @@ impl Runner {
             incarnation,
             previous_lease_bound: started_at.plus(settings.lease()),
             holder: LeaseHolder::new(me, incarnation, settings),
+            arbitrated: Default::default(),
             ownerships: Default::default(),
             configuration: Default::default(),
             records: Default::default(),
@@ -243,6 +248,7 @@ impl Runner {
         }
         self.load_migrations(state);
         self.records.load(state, self.me);
+        self.arbitrated.load(state);
     }
 
     /// Applies the database at `revision`; an older revision is ignored. `held` lists this node's ownerships, and
@@ -261,8 +267,9 @@ impl Runner {
         if let Some(before) = self.configuration.advance(revision, spec) {
             self.apply_configuration(spec, &before);
         }
-        self.ownerships.apply(&held, following);
-        self.holder.apply_ownerships(revision, held);
+        self.ownerships.apply(held, following);
+        self.follow_arbitrated_leases(clock);
+        self.holder.apply_ownerships(revision, self.ownerships.list_all());
         self.stop_expired_groups(clock);
         self.reconcile_with_lease(clock);
     }

@@ -6,7 +6,7 @@ use crate::spans::{End, SLACK_MS, Span, build_spans};
 use crate::{ms_before, to_ms};
 use api::{IncidentCause, PeriodKind};
 use model::{NodeName, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,8 +70,8 @@ enum Edge {
 #[derive(Default)]
 struct PeriodBuilder<'o> {
     periods: Vec<Period<'o>>,
-    /// The indexes of the spans that have started and not ended.
-    serving: BTreeSet<usize>,
+    /// The indexes of the spans that have started and not ended, with their nodes.
+    serving: BTreeMap<usize, &'o NodeName>,
     is_wanted: bool,
     last_node: Option<&'o NodeName>,
 }
@@ -157,9 +157,10 @@ impl<'o> PeriodBuilder<'o> {
 
     fn start_span(&mut self, index: usize, span: &Span<'o>) {
         let (node, was_serving) = (&span.instance.node, !self.serving.is_empty());
-        self.serving.insert(index);
+        let is_renumbered = self.serving.values().any(|other| *other == node);
+        self.serving.insert(index, node);
         self.is_wanted = true;
-        if was_serving && !span.exclusive {
+        if is_renumbered || (was_serving && !span.exclusive) {
             return;
         }
         self.drop_short_first_start(span.start);
@@ -168,6 +169,7 @@ impl<'o> PeriodBuilder<'o> {
         let has_moved = self.last_node.replace(node).is_some_and(|last| last != node);
         let kind = match () {
             () if span.primary => PeriodKind::Promoted,
+            () if was_serving && span.instance.is_arbitrated() => PeriodKind::TwoOwners,
             () if has_moved && (follows_outage || was_serving) => PeriodKind::Moved,
             () => PeriodKind::Online,
         };
@@ -178,6 +180,10 @@ impl<'o> PeriodBuilder<'o> {
         self.serving.remove(&index);
         let Some(end) = span.resolve_end(gaps) else { return };
         self.is_wanted &= !end.is_offline;
+        if self.serving.len() == 1 && self.periods.last().is_some_and(|it| it.kind == PeriodKind::TwoOwners) {
+            self.last_node = self.serving.values().next().copied();
+            self.begin_period(PeriodKind::Online, end.at, self.last_node);
+        }
         if !self.serving.is_empty() {
             return;
         }

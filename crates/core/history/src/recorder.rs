@@ -39,6 +39,18 @@ pub struct Silence {
     pub machine_responds: bool,
 }
 
+impl Silence {
+    /// The silence of a node whose advertisements have outlasted its heartbeats, because only those were blocked.
+    fn shorten_to(self, advertised: Option<Timestamp>, lease: Duration) -> Self {
+        let later = advertised.filter(|at| *at > self.detected);
+        later.map_or(self, |at| Self {
+            last_heartbeat: at,
+            detected: at.plus(lease),
+            machine_responds: false,
+        })
+    }
+}
+
 /// The current view of one node.
 #[derive(Debug)]
 pub struct Situation<'s> {
@@ -65,6 +77,8 @@ pub struct Situation<'s> {
     pub up: &'s BTreeSet<NodeName>,
     /// The nodes that this daemon has seen go down.
     pub silent: &'s BTreeMap<NodeName, Silence>,
+    /// The arrival of each node's latest advertisement for the groups that run without quorum.
+    pub advertised: &'s BTreeMap<NodeName, Timestamp>,
 }
 
 /// The state of the recording on one node.
@@ -183,10 +197,12 @@ impl Recorder {
                 facts.extend(self.missing_loss(group, span, here));
             } else if serving.is_some_and(|(current, _)| current == generation) {
                 is_recorded = true;
-                if span.lost.is_some() && here.has_lease {
+                let is_doubted =
+                    span.lost.is_some() || (span.instance.is_arbitrated() && span.superseded.is_some());
+                if is_doubted && here.has_lease {
                     facts.push((here.now, serving_fact(group, generation, 0, here)));
                 }
-                self.is_waiting |= span.lost.is_some();
+                self.is_waiting |= is_doubted;
             } else if may_be_adopted(group, span.instance, here) {
                 self.is_waiting = true;
             } else {
@@ -209,7 +225,13 @@ impl Recorder {
         if !here.records_losses || here.up.contains(&key.0.node) || self.recorded_losses.contains(&key) {
             return None;
         }
-        let silence = here.silent.get(&key.0.node);
+        let advertised = here.advertised.get(&key.0.node).copied().filter(|_| key.0.is_arbitrated());
+        if advertised.is_some_and(|at| here.now.since(at) < here.lease) {
+            self.is_waiting = true;
+            return None;
+        }
+        let silence = here.silent.get(&key.0.node).map(|it| it.shorten_to(advertised, here.lease));
+        let silence = silence.as_ref();
         let alive = silence.map(|silence| silence.last_heartbeat);
         if span
             .superseded
@@ -314,7 +336,8 @@ fn grace_end(state: &ClusterState, group: &GroupName, instance: &Instance) -> Op
 
 /// Whether an instance of the previous daemon may still be running, so that this daemon may yet adopt it.
 fn may_be_adopted(group: &GroupName, instance: &Instance, here: &Situation<'_>) -> bool {
-    let is_released = here.has_lease && find_ownership(here.state, group, instance).is_none();
+    let is_released =
+        here.has_lease && !instance.is_arbitrated() && find_ownership(here.state, group, instance).is_none();
     let has_time = here.uptime < here.lease * 2 + ADOPTION_TIMEOUT
         || grace_end(here.state, group, instance).is_some_and(|end| here.now < end);
     here.previous.left_resources && !is_released && has_time

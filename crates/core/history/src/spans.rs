@@ -62,9 +62,7 @@ pub(crate) fn build_spans(observations: &[Arc<Observation>]) -> Vec<Span<'_>> {
             }
             (Fact::Serving { instance, start_ms, primary, exclusive }, _) => {
                 let starting = ms_before(at, *start_ms);
-                if let Some(previous) = spans.last_mut().filter(|_| *exclusive) {
-                    previous.superseded = Some(starting);
-                }
+                supersede_spans(&mut spans, latest.values().copied(), (instance, *exclusive), starting);
                 latest.insert(instance, spans.len());
                 spans.push(Span {
                     instance,
@@ -87,6 +85,35 @@ pub(crate) fn build_spans(observations: &[Arc<Observation>]) -> Vec<Span<'_>> {
         }
     }
     spans
+}
+
+/// Records the start of an instance in the earlier spans that it ends. `latest` has the last span of each instance.
+fn supersede_spans(
+    spans: &mut [Span<'_>],
+    latest: impl Iterator<Item = usize>,
+    (next, is_exclusive): (&Instance, bool),
+    starting: Timestamp,
+) {
+    if let Some(previous) = spans.last_mut().filter(|_| is_exclusive) {
+        previous.superseded = Some(starting);
+    }
+    // After two owners, the one that has stayed need not have the last span. The arbitrated generation sorts first.
+    for index in latest {
+        let span = &mut spans[index];
+        if !span.instance.is_arbitrated() && !next.is_arbitrated() {
+            break;
+        }
+        if (is_exclusive && span.instance.is_arbitrated()) || span.instance.node == next.node {
+            span.superseded.get_or_insert(starting);
+        }
+    }
+}
+
+impl Instance {
+    /// Whether the group runs without quorum, so that it may serve while its node is silent or has a successor.
+    pub(crate) fn is_arbitrated(&self) -> bool {
+        self.generation == model::Generation::ARBITRATED
+    }
 }
 
 impl Fact {
@@ -123,7 +150,15 @@ impl<'o> Span<'o> {
             },
             (None, None) => End::new(self.superseded?, IncidentCause::Unknown, ""),
         };
-        let at = self.superseded.map_or(end.at, |superseded| end.at.min(superseded));
+        let has_overlapped = |superseded: &Timestamp| {
+            self.instance.is_arbitrated()
+                && self.stopped.is_some()
+                && end.at > ms_after(*superseded, SLACK_MS)
+        };
+        let at = self
+            .superseded
+            .filter(|at| !has_overlapped(at))
+            .map_or(end.at, |superseded| end.at.min(superseded));
         Some(End { at: at.max(ms_after(self.start, 1)), ..end })
     }
 

@@ -63,8 +63,11 @@ impl Tracker {
                 return;
             }
             self.serving.remove(&group);
-            let (at, change) =
-                describe_stop(now, generation, is_wanted_offline(state, &group), interruption.as_ref());
+            // An edit of `without_quorum` changes the generation, and the service continues as after a live migration.
+            let is_renumbered =
+                serving.is_some_and(|next| [generation, next].contains(&Generation::ARBITRATED));
+            let why = if is_renumbered { Some(&Interruption::Migrated) } else { interruption.as_ref() };
+            let (at, change) = describe_stop(now, generation, is_wanted_offline(state, &group), why);
             self.enqueue(Transition { group: group.clone(), at, change });
         }
         if let Some(generation) = serving {

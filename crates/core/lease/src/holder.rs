@@ -27,6 +27,7 @@
 //!   extends it, and only in the same generation.
 //! * If the local clock was paused for longer than the takeover wait allows for, the node closes all gates before it
 //!   does anything else.
+//! * A group that runs without quorum has a lease of its own from the crate `arbitration`, which replaces that of the node.
 
 use crate::GroupGeneration;
 use crate::pause::{Exchange, PauseDetector};
@@ -51,6 +52,8 @@ pub struct LeaseHolder {
     deferred_grants: Vec<(Revision, Moment)>,
     /// The expiry time of this node's lease. `None` while `owned` is. Only a clock pause moves it backward.
     lease_expiry: Option<Moment>,
+    /// The expiry time of each arbitrated lease.
+    arbitrated: BTreeMap<GroupName, Moment>,
     /// The applied revision, and the groups that this node owns at that revision. The revision never decreases.
     owned: Option<(Revision, BTreeMap<GroupName, Generation>)>,
     /// The ownerships that may currently have effects on this node. A group has several only after an adoption, and
@@ -139,6 +142,7 @@ impl LeaseHolder {
             outstanding_requests: BTreeMap::new(),
             deferred_grants: Vec::new(),
             lease_expiry: None,
+            arbitrated: BTreeMap::new(),
             owned: None,
             gates: BTreeMap::new(),
             pauses: PauseDetector::default(),
@@ -213,6 +217,29 @@ impl LeaseHolder {
         self.assert_invariants();
     }
 
+    /// Replaces the arbitrated leases, and returns the groups that no longer have one.
+    pub fn replace_arbitrated_leases(&mut self, leases: BTreeMap<GroupName, Moment>) -> Vec<GroupName> {
+        let previous = std::mem::replace(&mut self.arbitrated, leases);
+        previous.into_keys().filter(|group| !self.arbitrated.contains_key(group)).collect()
+    }
+
+    /// Gives the gate of a group with an arbitrated lease another generation, without a change of its deadline.
+    pub fn renumber_gate(&mut self, ownership: &GroupGeneration) {
+        debug_assert!(
+            self.arbitrated.contains_key(&ownership.group),
+            "only an arbitrated lease spans generations"
+        );
+        let previous = self.gates_of(&ownership.group).next().map(|(previous, _)| previous.clone());
+        if let Some(gate) = previous.and_then(|previous| self.gates.remove(&previous)) {
+            self.gates.insert(ownership.clone(), gate);
+        }
+    }
+
+    /// Returns the expiry time of the lease that applies to a group.
+    pub fn lease_expiry_of(&self, group: &GroupName) -> Option<Moment> {
+        self.arbitrated.get(group).copied().or(self.lease_expiry)
+    }
+
     /// Adopts a gate left by a previous incarnation. The group may keep running until `deadline`, which the kernel
     /// enforces. If the deadline has passed or is implausible, the gate is marked for closing.
     pub fn adopt_gate(&mut self, now: Moment, ownership: GroupGeneration, deadline: Moment) {
@@ -243,7 +270,7 @@ impl LeaseHolder {
         if !self.owns(ownership) {
             return Err(GateOpenError::NotOwned(ownership.clone()));
         }
-        let until = self.lease_expiry.filter(|until| *until > now);
+        let until = self.lease_expiry_of(&ownership.group).filter(|until| *until > now);
         let until = until.ok_or_else(|| GateOpenError::NoLease(ownership.clone()))?;
         let is_conflicting = |(other, gate): &(&GroupGeneration, &OpenGate)| {
             let is_other_generation = *other != ownership;
@@ -258,7 +285,9 @@ impl LeaseHolder {
     /// Extends the deadline of every open, unexpired and still owned group to the lease expiry. Returns the deadlines
     /// to write to the gates and send to the monitors.
     pub fn extend_deadlines(&mut self, now: Moment) -> Vec<(GroupGeneration, Moment)> {
-        let Some(until) = self.lease_expiry.filter(|until| *until > now) else { return Vec::new() };
+        if self.remaining(now).is_zero() && self.arbitrated.is_empty() {
+            return Vec::new();
+        }
         let Some((_, owned)) = &self.owned else { return Vec::new() };
         let mut is_owned = ascending_lookup(owned);
         let must_close =
@@ -267,7 +296,11 @@ impl LeaseHolder {
         let closing: BTreeSet<GroupName> =
             self.gates.iter().filter(must_close).map(|(ownership, _)| ownership.group.clone()).collect();
         let extendable = self.gates.iter_mut().filter(|(ownership, _)| !closing.contains(&ownership.group));
-        extendable.map(|(ownership, gate)| (ownership.clone(), gate.extend_to(now, until))).collect()
+        let extended = extendable.filter_map(|(ownership, gate)| {
+            let until = self.arbitrated.get(&ownership.group).copied().or(self.lease_expiry)?;
+            (until > now).then(|| (ownership.clone(), gate.extend_to(now, until)))
+        });
+        extended.collect()
     }
 
     /// As [`Self::extend_deadlines`], for one ownership.
@@ -316,7 +349,7 @@ impl LeaseHolder {
     /// incarnation may be unknown.
     pub fn deadline(&self, group: &GroupName) -> Option<Moment> {
         let until = self.gates_of(group).map(|(_, gate)| gate.deadline).min()?;
-        Some(until.min(self.lease_expiry.unwrap_or_default()))
+        Some(until.min(self.lease_expiry_of(group).unwrap_or_default()))
     }
 
     /// Returns the expiry time of the lease, or `None` if this incarnation has not had a lease.
@@ -335,7 +368,7 @@ impl LeaseHolder {
     }
 
     fn owns(&self, ownership: &GroupGeneration) -> bool {
-        let owned = self.owned.as_ref().filter(|_| self.lease_expiry.is_some());
+        let owned = self.owned.as_ref().filter(|_| self.lease_expiry_of(&ownership.group).is_some());
         owned.and_then(|(_, owned)| owned.get(&ownership.group)) == Some(&ownership.generation)
     }
 

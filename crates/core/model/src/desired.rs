@@ -12,6 +12,7 @@ mod drill_policy;
 mod exclusive_claims;
 mod files;
 mod former_name;
+mod gate_gap;
 mod group;
 mod group_hook;
 mod health_checks;
@@ -34,6 +35,7 @@ mod storage_access;
 mod viewers;
 mod virtual_mac;
 mod volume_groups;
+mod without_quorum;
 
 pub use command_words::programs_of_command;
 pub use container::{ContainerValueError, ImageName, PublishedPort, Volume, container_name};
@@ -45,6 +47,7 @@ pub use drill_policy::DrillPolicy;
 pub use exclusive_claims::{ExclusiveClaim, normalize_path};
 pub use files::{FileScope, OnPublish};
 pub use former_name::FormerName;
+pub use gate_gap::{GateGap, gate_gap, is_confined_agent, needs_confirmation};
 pub use group::{Exclusive, Failback, GroupSpec, OnFail, ResourcePolicy, ResourceSpec, Value};
 pub use group_hook::{GroupHook, HookState};
 pub use hooks::{BuiltinCheck, Channel, CheckSpec, NotifySpec, WebhookFormat, WebhookSpec};
@@ -67,6 +70,7 @@ pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, Te
 pub use storage_access::{StorageAccess, UnsafeGate};
 pub use virtual_mac::{ParseMacError, VirtualMac};
 pub use volume_groups::logical_volume_name;
+pub use without_quorum::{OnLinkAddress, QuorumNeed, WithoutQuorum};
 
 use crate::{AbsolutePath, FailureDomain, GroupName, NodeName, TypeName};
 use serde::{Deserialize, Serialize};

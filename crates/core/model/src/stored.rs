@@ -56,6 +56,7 @@ mod state;
 mod storage;
 mod version;
 mod vote_place;
+mod withdrawal;
 
 pub use backup::{Backup, RestoreRecord};
 pub use bundle::{Bundle, BundledArchive, BundledFile, SignedBundle};
@@ -108,3 +109,4 @@ pub use version::{
     Versioned,
 };
 pub use vote_place::VotePlace;
+pub use withdrawal::Withdrawal;

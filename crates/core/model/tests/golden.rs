@@ -113,7 +113,7 @@ types! {
     KeyRotation RotationProgress RotationStage NewKeys NewSigningKey SharedKeys
     FileRecord FileVersion FileContents FileSet CertificateValidity NodeFiles
     FencingRecord BootRecord FenceDeviceRecord FenceDeviceCheck FencingChange
-    GroupRecord OwnershipRecord OwnershipStage NeedRecord NewOwner FailureRecord FormerResource NodeIntent NodeCapabilities GateKind WatchdogRecord
+    GroupRecord OwnershipRecord OwnershipStage NeedRecord NewOwner FailureRecord FormerResource Withdrawal NodeIntent NodeCapabilities GateKind WatchdogRecord
     GateHole StorageReach ImageRecord StartedImage
     Backup RestoreRecord
     RestartGrace
@@ -212,6 +212,21 @@ fn command_for_failed_starts_matches_golden_file() {
     let clear = model::stored::Command::ClearFailedStarts { group, resource, node, until };
     assert_eq!(clear.since_version(), 5);
     check_samples("failed-start-commands", &[clear]);
+}
+
+#[test]
+fn withdrawal_and_its_command_match_golden_files() {
+    let (node, as_of) = (model::NodeId(2), model::Revision(7));
+    let confirm = model::stored::Command::ConfirmWithdrawals { node, as_of };
+    assert_eq!(confirm.since_version(), 5);
+    check_samples("withdrawal-commands", &[confirm]);
+    let resources = serde_json::from_str(r#"[{"name": "d", "type": "dummy", "exclusive": "gate"}]"#).unwrap();
+    let withdrawal = model::stored::Withdrawal { as_of, nodes: [node].into(), resources };
+    let withdrawals = [("web".parse().unwrap(), withdrawal)].into();
+    check_samples(
+        "cluster-state-with-withdrawals",
+        &[model::stored::ClusterState { withdrawals, ..Default::default() }],
+    );
 }
 
 #[test]

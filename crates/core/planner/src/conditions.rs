@@ -39,6 +39,12 @@ pub struct FailoverConditions {
     pub quorum_gaps_ms: BTreeMap<NodeName, u64>,
     /// For each group and owner: the delay in milliseconds before another node may take over.
     pub takeover_waits_ms: BTreeMap<GroupName, BTreeMap<NodeName, u64>>,
+    /// The leader, if the conditions are its own.
+    #[serde(skip)]
+    pub leader: Option<NodeName>,
+    /// The previous availability of each node that a hypothesis has isolated.
+    #[serde(skip)]
+    pub before_isolation: BTreeMap<NodeName, crate::NodeAvailability>,
 }
 
 /// Which fence devices of a node lose power together with it.
@@ -65,6 +71,17 @@ impl FailoverConditions {
             self.quorum_gaps_ms.remove(node);
             self.without_tiebreaker.extend(members.filter(|member| *member != node).cloned());
         }
+    }
+
+    /// The nodes that may be unable to reach the next leader, if the loss of `lost` causes an election.
+    pub fn list_exposed_nodes(&self, lost: &NodeName) -> BTreeSet<&NodeName> {
+        let links = self.broken_links.iter().filter(|(from, to)| from != lost && to != lost);
+        let ends = links.flat_map(|(from, to)| [(from, to), (to, from)]);
+        let exposed = ends
+            .filter(|(_, other)| self.voters.contains(*other))
+            .map(|(node, _)| node)
+            .chain(&self.impaired);
+        exposed.filter(|_| self.leader.as_ref() == Some(lost)).collect()
     }
 
     /// Whether no condition is known.

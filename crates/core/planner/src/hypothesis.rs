@@ -106,7 +106,7 @@ impl Hypothesis {
     /// Applies the hypothesis to a view.
     pub fn apply(&self, spec: &ClusterSpec, view: &mut View) -> Result<(), UnknownSubjectError> {
         match self {
-            Self::Node(name, availability) => self::set_node_availability(view, name, *availability),
+            Self::Node(name, availability) => self::set_node_availability(spec, view, name, *availability),
             Self::Resource(group, name) => {
                 let group = find_resource_group(spec, group.as_ref(), name)?;
                 fail_resource(spec, view, &group, name, None);
@@ -169,6 +169,7 @@ fn fail_domain(spec: &ClusterSpec, view: &mut View, name: &FailureDomain) -> Res
 }
 
 fn set_node_availability(
+    spec: &ClusterSpec,
     view: &mut View,
     name: &NodeName,
     availability: NodeAvailability,
@@ -187,7 +188,10 @@ fn set_node_availability(
     apply_disconnection(view, |view| networks::mark_nodes_down(view, std::slice::from_ref(name)));
     if view.conditions.quorum_gaps_ms.contains_key(name) {
         // The survivors' leases expire before quorum returns.
-        let instances = view.groups.values_mut().flat_map(|group| &mut group.instances);
+        let needs_lease =
+            |name: &GroupName| spec.group(name).is_none_or(|group| !group.runs_without_quorum());
+        let stopped = view.groups.iter_mut().filter(|(name, _)| needs_lease(name));
+        let instances = stopped.flat_map(|(_, group)| &mut group.instances);
         for instance in instances.filter(|instance| instance.node != *name) {
             instance.resources.clear();
         }

@@ -94,9 +94,13 @@ impl<'a> Baseline<'a> {
         let (plan, available) = (plan(self.spec, &view), available_nodes(&view));
         let changes = start_delays_ms(&plan, view.now.unix_ms);
         let gap_ms = failures.iter().filter_map(|failure| failure.quorum_gap_ms(&view)).max().unwrap_or(0);
+        let survivors = crate::without_quorum::view_of_survivors(self.spec, &view);
+        let running = available_nodes(survivors.as_ref().unwrap_or(&view));
         let impact = |report: &GroupReport| {
             let (group, before) = (self.groups.get(&report.group)?, self.serving.get(&report.group)?);
-            let serving = serving_nodes(group, report, &view, &available);
+            let (available, gap_ms) =
+                if group.runs_without_quorum() { (&running, 0) } else { (&available, gap_ms) };
+            let serving = serving_nodes(group, report, &view, available);
             let change = |node: &NodeName| changes.get(&(&report.group, node)).map(|ms| gap_ms.max(*ms));
             if serving.iter().any(|node| before.contains(node) && change(node).is_none()) {
                 let mut instances = self.view.groups.get(&report.group)?.instances.iter();

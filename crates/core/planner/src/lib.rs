@@ -42,6 +42,7 @@ mod sequence;
 mod tests;
 pub mod verdicts;
 mod view;
+mod without_quorum;
 
 #[cfg(test)]
 use test_support::golden;
@@ -69,6 +70,10 @@ pub fn explain(spec: &ClusterSpec, view: &View, group: &GroupName) -> Option<Gro
 }
 
 fn plan_with_focus(spec: &ClusterSpec, view: &View, focus: Option<&GroupName>) -> Plan {
+    without_quorum::plan_each_kind(spec, view, |spec, view| run_stages(spec, view, focus))
+}
+
+fn run_stages(spec: &ClusterSpec, view: &View, focus: Option<&GroupName>) -> Plan {
     let mut problem = problem::build_problem(spec, view);
     placement::mark_readiness(&mut problem, spec.when_none_ready);
     let focus = focus.and_then(|name| problem.groups.iter().find(|(_, group)| group.name() == name));

@@ -69,6 +69,7 @@ fn isolate_minorities(view: &mut View) {
     let majority = quorate_nodes(view);
     for node in view.nodes.iter_mut().filter(|node| is_node_available(node)) {
         if !majority.contains(&node.name) {
+            view.conditions.before_isolation.insert(node.name.clone(), node.availability);
             node.availability = NodeAvailability::Isolated;
         }
     }

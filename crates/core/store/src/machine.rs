@@ -43,6 +43,7 @@ mod rotation;
 mod secrets;
 mod tokens;
 mod vote_places;
+mod withdrawals;
 
 pub use fencing::apply_fencing_change;
 pub use files::check_room_for_files;
@@ -205,6 +206,7 @@ fn apply_to_cluster(state: &mut ClusterState, ctx: CommandContext, command: &Com
         | Command::ChangeReservation { .. }
         | Command::ConfirmConfiguration { .. }
         | Command::ConfirmDown { .. }
+        | Command::ConfirmWithdrawals { .. }
         | Command::ConfirmStopped { .. } => apply_to_writers(state, &ctx, command),
         Command::RecordFailure { .. } | Command::ClearFailures { .. } | Command::ClearFailedStarts { .. } => {
             apply_to_failures(state, &ctx, command)
@@ -336,6 +338,7 @@ fn apply_to_writers(state: &mut ClusterState, ctx: &CommandContext, command: &Co
         Command::ConfirmConfiguration { node, ownerships, as_of } => {
             needs::confirm(state, *node, ownerships, *as_of)
         }
+        Command::ConfirmWithdrawals { node, as_of } => Ok(withdrawals::confirm(state, *node, *as_of)),
         Command::ConfirmDown { node, incarnation } => ownership::confirm_down(state, ctx, node, *incarnation),
         Command::ConfirmStopped { node, ownerships } => {
             Ok(reservations::confirm_stopped(state, *node, ownerships))

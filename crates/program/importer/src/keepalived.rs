@@ -123,7 +123,7 @@ impl Readings {
         let mut sections = vec![Section::named("[cluster]", "cluster", &Statement::default().origin())];
         sections.extend(self.mail);
         sections.extend(merge::merge_hosts(&self.hosts, report));
-        Draft(sections)
+        Draft { sections, without_quorum: model::desired::WithoutQuorum::Run }
     }
 }
 

@@ -20,6 +20,7 @@ mod pacemaker;
 mod report;
 mod requirements;
 mod secrets;
+mod without_quorum;
 mod words;
 mod xml;
 

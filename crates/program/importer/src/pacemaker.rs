@@ -355,13 +355,12 @@ impl<'c> Translation<'c> {
                 &node.section.origin(),
             );
         }
-        Draft(
-            [self.cluster]
-                .into_iter()
-                .chain(self.nodes.into_iter().map(|node| node.section))
-                .chain(groups)
-                .collect(),
-        )
+        let nodes = self.nodes.into_iter().map(|node| node.section);
+        let without_quorum = match self.properties.get("no-quorum-policy") {
+            Some("ignore") => model::desired::WithoutQuorum::Run,
+            _ => model::desired::WithoutQuorum::Stop,
+        };
+        Draft { sections: [self.cluster].into_iter().chain(nodes).chain(groups).collect(), without_quorum }
     }
 }
 

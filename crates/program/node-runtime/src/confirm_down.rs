@@ -88,6 +88,9 @@ pub async fn confirm_down(node: &LocalMember, actor: Actor, name: &NodeName) -> 
     require_silence(node, &state, &member).await?;
     let DownMember::Former(id) = member else {
         crate::tiebreaker::fence_vote::confirm_off(node, &display_name).await?;
+        if let Some((id, _)) = state.node_named(&display_name) {
+            confirm_withdrawals(node, &actor, &state, id).await?;
+        }
         let text = format!("node {display_name} is confirmed down; its groups are released");
         let written =
             node.write(actor, Command::ConfirmDown { node: display_name, incarnation: None }).await?;
@@ -96,6 +99,7 @@ pub async fn confirm_down(node: &LocalMember, actor: Actor, name: &NodeName) -> 
     if state.unconfirmed_old_nodes().any(|old| old == id) {
         return confirm_old_node(node, actor, id, &display_name).await;
     }
+    confirm_withdrawals(node, &actor, &state, id).await?;
     // `ConfirmDown` selects a member by name. `Release` selects it by ID, and means the same in every protocol.
     let ownerships = former_members::held_groups(&state, id);
     let groups: Vec<&str> = ownerships.iter().map(|(group, _)| group.as_str()).collect();
@@ -110,6 +114,19 @@ pub async fn confirm_down(node: &LocalMember, actor: Actor, name: &NodeName) -> 
     let text = format!("evicted node {display_name} is confirmed down; released groups: {groups}");
     node.log.raise(events::NodeConfirmedDown { node: display_name, groups, by });
     Ok(Changed { revision: written.revision.0, text })
+}
+
+/// Ends the wait of the withdrawals for a member. A fence does not do that, because the node may boot again.
+async fn confirm_withdrawals(
+    node: &LocalMember,
+    actor: &Actor,
+    state: &ClusterState,
+    id: NodeId,
+) -> Result<(), Problem> {
+    if state.awaits_withdrawal_on(id) {
+        node.write(actor.clone(), Command::ConfirmWithdrawals { node: id, as_of: state.revision }).await?;
+    }
+    Ok(())
 }
 
 /// Confirms that a node of the cluster from which this one was restored is down.

@@ -13,6 +13,7 @@ use crate::member::{LocalMember, NodeEngine};
 use crate::rate_limit::SourceRateLimiter;
 use crate::requirements::RequirementWatch;
 use crate::running::LocalResources;
+use arbitration::Advertisement;
 use membership::datagram::{self, SEALED_LEN};
 use membership::peers::PeerChange;
 use membership::timers::Timers;
@@ -131,7 +132,7 @@ fn evaluate_peers(
 
 /// Receives heartbeats on one socket until the socket fails.
 pub async fn receive_heartbeats(heartbeats: Arc<Heartbeats>, socket: Arc<DatagramSocket>) -> std::io::Error {
-    let mut buffer = [0; DATAGRAM_LEN_MAX + 1];
+    let mut buffer = vec![0; DATAGRAM_LEN_MAX.max(Advertisement::LEN_MAX) + 1];
     let (rejected, mut member_rejections) = (SourceRateLimiter::default(), MemberRejections::default());
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
@@ -140,6 +141,14 @@ pub async fn receive_heartbeats(heartbeats: Arc<Heartbeats>, socket: Arc<Datagra
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => continue,
             Err(error) => return error,
         };
+        if Advertisement::has_magic(&buffer[..length]) {
+            crate::arbitrating::receive_advertisement(
+                &heartbeats.node,
+                &heartbeats.running,
+                &buffer[..length],
+            );
+            continue;
+        }
         let Some(keys) = heartbeats.node.heartbeat_keys() else { continue };
         let (heartbeat, keepalive) = buffer[..length].split_at(length.min(SEALED_LEN));
         match datagram::open_with_any(&keys, heartbeat) {

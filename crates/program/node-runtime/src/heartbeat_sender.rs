@@ -81,3 +81,16 @@ pub(crate) fn send_heartbeats(
         }
     }
 }
+
+/// Sends a datagram to every other node on every network. Witnesses do not get it.
+pub(crate) fn send_to_nodes(heartbeat_sender: &HeartbeatSender, datagram: &[u8]) {
+    let node = &heartbeat_sender.node;
+    let own_ips: Vec<IpAddr> = node.config.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect();
+    for endpoint in node.other_nodes().into_iter().flat_map(|other| other.endpoints) {
+        let source = source_address_for(&own_ips, endpoint.0.ip());
+        let network = own_ips.iter().position(|own| Some(*own) == source);
+        if let Some(socket) = network.and_then(|network| heartbeat_sender.sockets[network].lock().clone()) {
+            socket.send_to(datagram, endpoint.0);
+        }
+    }
+}

@@ -5,8 +5,9 @@ use crate::member::obstacle::MembershipObstacle;
 use crate::subsystems::Subsystems;
 use crate::tasks::TaskDriver;
 use crate::{
-    disk_watch, drills, engine, fence_devices, files, forecast, heartbeat, hello, hooks, leading, leases,
-    liveness, outages, reachability, reconcile, refusals, requirements, rotation, running, tiebreaker, types,
+    arbitrating, disk_watch, drills, engine, fence_devices, files, forecast, heartbeat, hello, hooks,
+    leading, leases, liveness, outages, reachability, reconcile, refusals, requirements, rotation, running,
+    tiebreaker, types,
 };
 use node_data::identity;
 use std::sync::Arc;
@@ -48,6 +49,7 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("node checks", &all.node_checks, hooks::checks::run);
     tasks.keep_running("group hooks", &all.group_hooks, hooks::transitions::run);
     tasks.keep_running("lease grants", &all.leases, leases::run);
+    tasks.keep_running("arbitration", &all.arbitration, arbitrating::run);
     tasks.keep_running("reachability", &all.reachability, reachability::run);
     tasks.keep_running("profile changes", &all.node, leases::settle_profile);
     tasks.keep_running("profile requirements", &all.requirements, requirements::run);
@@ -98,6 +100,7 @@ fn start_machine_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("own addresses", running, running::own_addresses::watch_conflicts);
     tasks.keep_running("stray addresses", running, running::strays::watch_addresses);
     tasks.keep_running("connection tracking", running, running::virtual_ips::track_connections);
+    tasks.keep_running("arbitrated links", &all.arbitration, arbitrating::links::watch_links);
     tasks.keep_running("link states", running, running::link_watch::watch_links);
     tasks.keep_running("note exchanges", running, running::notes::retry_exchanges);
 }

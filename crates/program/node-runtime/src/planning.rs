@@ -12,6 +12,8 @@ pub mod moves;
 pub mod settled;
 pub mod view;
 
+pub use crate::local_time::now;
+
 use crate::fence_devices::FenceDevices;
 use crate::leader_state::LeaderState;
 use crate::leases::Leases;
@@ -19,8 +21,7 @@ use crate::member::LocalMember;
 use crate::running::LocalResources;
 use model::stored::ClusterState;
 use model::{GroupName, NodeId};
-use node_data::clock;
-use planner::{Now, Plan, Takeover, View};
+use planner::{Plan, Takeover, View};
 use std::sync::Arc;
 
 /// The sources of the planner's inputs.
@@ -68,15 +69,6 @@ pub async fn plan(state: Arc<ClusterState>, view: View) -> (View, Plan) {
 /// Plans on the calling thread.
 pub fn plan_blocking(state: &ClusterState, view: &View) -> Plan {
     planner::plan(&state.spec, view)
-}
-
-/// The current time in this machine's time zone, or in UTC if the time zone cannot be read.
-pub fn now() -> Now {
-    let unix_ms = clock::wall().unix_ms();
-    let at = i64::try_from(unix_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    let zone = jiff::tz::TimeZone::try_system().ok();
-    let ahead_s = at.zip(zone).map_or(0, |(at, zone)| zone.to_offset(at).seconds());
-    Now::at(unix_ms, ahead_s)
 }
 
 /// The groups of lost nodes that cannot be taken over automatically, each with its owner and the reason.

@@ -86,6 +86,7 @@ use crate::member::write::WriteError;
 use crate::shutdown_progress::ShutdownProgress;
 use crate::tickle::TickleQueue;
 use effects::apply_effects;
+use execution::arbitrated::Coordinator;
 use execution::runner::Backlog;
 use execution::takeover_wait::settings_of;
 use execution::{Clock, Report, Runner};
@@ -118,6 +119,10 @@ pub struct LocalResources {
     pub(crate) footprints: footprints::Footprints,
     inner: Mutex<Inner>,
     has_backlog: Notify,
+    /// Exists together with the runner. A caller that needs both locks the runner first.
+    coordinator: Mutex<Option<Coordinator>>,
+    /// Notified when an input of the coordinator has changed.
+    pub(crate) arbitration_due: Notify,
     /// The number of the latest report.
     pub changes: watch::Sender<u64>,
     /// Resets this machine if nothing else can stop its resources.
@@ -205,6 +210,8 @@ impl LocalResources {
             footprints: footprints::Footprints::default(),
             inner: Mutex::new(Inner::new(Gates::new(&node.config, tickles.clone()))),
             has_backlog: Notify::default(),
+            coordinator: Mutex::default(),
+            arbitration_due: Notify::default(),
             changes: watch::Sender::default(),
             watchdog: Watchdog::new(node.config.watchdog.as_ref()),
             tickles,
@@ -294,6 +301,14 @@ pub fn with_runner<R>(running: &Arc<LocalResources>, update: impl FnOnce(&mut Ru
     Some(result)
 }
 
+/// Calls `update` with the coordinator of the arbitration locked. Returns `None` if there is none yet.
+pub(crate) fn with_coordinator<R>(
+    running: &LocalResources,
+    update: impl FnOnce(&mut Coordinator) -> R,
+) -> Option<R> {
+    running.coordinator.lock().as_mut().map(update)
+}
+
 /// Passes the current lease settings to the runner after the timers have changed.
 pub fn set_settings(running: &Arc<LocalResources>) {
     let settings = build_lease_settings(running);
@@ -321,6 +336,12 @@ pub(crate) fn follow_database(running: &Arc<LocalResources>, id: NodeId, state: 
         runner.set_protection_matches_record(matches_record);
         // `assume_pause_below` may have changed.
         runner.set_settings(settings);
+        with_coordinator(running, |coordinator| {
+            coordinator.follow_database(state);
+            if coordinator.is_active() {
+                running.arbitration_due.notify_one();
+            }
+        });
         execution::member::apply_database(runner, now(), id, state)
     });
     owns_first_group == Some(true)
@@ -340,6 +361,7 @@ fn ensure_runner(running: &Arc<LocalResources>, id: NodeId) {
         running.service_log.left_resources.get_or_init(|| !notes.is_empty());
         runner.load_start_notes(notes);
         inner.runner = Some(runner);
+        *running.coordinator.lock() = Some(Coordinator::new(id, node.incarnation(), clock::moment()));
     }
 }
 
@@ -350,6 +372,7 @@ fn follow_membership(running: &LocalResources, cluster: ClusterId, id: NodeId) {
     let has_changed = *membership.get_or_insert((cluster, id)) != (cluster, id);
     if let Some(runner) = runner.as_mut().filter(|runner| has_changed && runner.is_all_closed()) {
         runner.rejoin(id, settings, clock::moment());
+        *running.coordinator.lock() = Some(Coordinator::new(id, running.node.incarnation(), clock::moment()));
         *membership = Some((cluster, id));
     }
 }

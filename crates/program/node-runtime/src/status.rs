@@ -2,6 +2,7 @@
 //! the state of the groups, and it has a short timeout.
 
 pub(crate) mod alarms;
+mod arbitrated;
 pub mod files;
 pub mod groups;
 mod migration;

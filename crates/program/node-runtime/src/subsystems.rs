@@ -1,5 +1,6 @@
 //! Creates the subsystems of a node, and gives each one the handles that it depends on.
 
+use crate::arbitrating::Arbitration;
 use crate::config::Config;
 use crate::drill_turns::DrillTurns;
 use crate::drills::Drills;
@@ -83,6 +84,7 @@ subsystems! {
         pub reachability: ReachabilityWatch(node, leading, hellos),
         pub(crate) local_files: LocalFiles(node),
         pub running: LocalResources(node, leading, monitors, shutdown, turns, fences, local_files),
+        pub(crate) arbitration: Arbitration(node, heartbeat_sender, running),
         pub leases: Leases(node, leading, heartbeat_sender, running),
         pub(crate) requirements: RequirementWatch(node, running),
         pub heartbeats: Heartbeats(node, leading, heartbeat_sender, hellos, running, leases, requirements),

@@ -16,6 +16,15 @@ pub const RTM_NEWADDR: u16 = 20;
 /// Removes an address, or reports its removal.
 pub const RTM_DELADDR: u16 = 21;
 const RTM_GETADDR: u16 = 22;
+/// Looks up a route.
+pub const RTM_GETROUTE: u16 = 26;
+
+/// The destination of a route.
+pub const RTA_DST: u16 = 1;
+/// The index of the outgoing interface of a route.
+pub const RTA_OIF: u16 = 4;
+/// The next hop of a route.
+pub const RTA_GATEWAY: u16 = 5;
 
 /// The multicast group for changes of interfaces.
 pub const RTMGRP_LINK: u32 = 0x1;

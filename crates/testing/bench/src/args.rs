@@ -45,7 +45,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub(crate) watch: u64,
     /// Measure only these cases: profiles of `node-lost` and `busy`, loads of `busy`, products or rows of `peers`,
-    /// `cpu` of `drill` and `observation`, and `steadfast` of `postgresql`
+    /// `default`, `fast` or `keepalived` of `pair`, `cpu` of `drill` and `observation`, and `steadfast` of `postgresql`
     #[arg(long, value_name = "CASE", value_delimiter = ',', value_parser = CASES)]
     pub(crate) only: Vec<String>,
     /// Compute one plan for this number of nodes and groups, and print its memory usage
@@ -138,6 +138,8 @@ pub(crate) enum FigureGroup {
     PacemakerComponents,
     /// Outage during migration from Pacemaker and keepalived, and during rollback; requires both
     Switch,
+    /// Faults of two nodes without a tiebreaker, compared with keepalived; requires keepalived
+    Pair,
     /// Write outages of a PostgreSQL database, compared with Patroni; requires Patroni and etcd
     Postgresql,
     /// Throughput of a PostgreSQL database, compared with replication without a cluster manager
@@ -162,6 +164,7 @@ impl FigureGroup {
             Self::Status => "Command-line latency",
             Self::Resources => "Resource monitor",
             Self::Planner => "Planner, nodes x resources",
+            Self::Pair => "Two nodes without a tiebreaker",
             Self::Switch => "Migration from another cluster manager, and rollback",
             Self::Postgresql => "PostgreSQL write outages, two nodes and a witness",
             Self::PostgresqlThroughput => "PostgreSQL throughput",
@@ -220,6 +223,7 @@ impl FigureGroup {
                     | Self::Publish
                     | Self::Reservation
                     | Self::Switch
+                    | Self::Pair
                     | Self::Postgresql
                     | Self::PostgresqlThroughput
             )

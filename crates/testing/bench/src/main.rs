@@ -111,6 +111,7 @@ fn skip_reason(wanted: FigureGroup, no_hosts: Option<&String>) -> Option<String>
     let no_peer = || match wanted {
         FigureGroup::PacemakerComponents => pacemaker::missing(),
         FigureGroup::Container => failover::container::missing(),
+        FigureGroup::Pair => failover::pair::missing(),
         FigureGroup::Switch => switch::missing(),
         FigureGroup::Routed => failover::routed::missing(),
         FigureGroup::Reservation => failover::reserved::missing(),
@@ -168,6 +169,7 @@ async fn collect_figures(
         FigureGroup::TwoOwners => owners::measure(place).await,
         FigureGroup::AllOnline => cold::measure(place).await,
         FigureGroup::Move => moved::measure(place).await,
+        FigureGroup::Pair => failover::pair::measure(place),
         FigureGroup::Tickle => tickle::measure(place).await,
         FigureGroup::Routed => failover::routed::measure(place).await,
         FigureGroup::Restart => failed::measure(place).await,

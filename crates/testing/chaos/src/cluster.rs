@@ -47,6 +47,8 @@ pub(crate) struct Cluster<'lab> {
     pub(crate) workload: &'static Workload,
     /// Whether the nodes have the plug-in host and the example plug-in.
     pub(crate) has_plugin: bool,
+    /// Whether a second group runs without quorum.
+    pub(crate) without_quorum: bool,
     /// `None` unless the workload is `postgresql`, on hosts that share a directory.
     pub(crate) consumers: Option<Consumers>,
     installation: Installation,
@@ -76,6 +78,7 @@ impl<'lab> Cluster<'lab> {
             gate,
             workload,
             has_plugin,
+            without_quorum: false,
             consumers: None,
             installation: Installation::packaged("steadfast"),
             data_disks: data_disks.collect::<Result<_, _>>()?,

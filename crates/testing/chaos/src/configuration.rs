@@ -14,12 +14,16 @@ pub(crate) const PLUGIN_LIBRARY: &str = "/usr/local/lib/example_plugin.so";
 /// The group whose resource a plug-in host serves. No client uses it.
 pub(crate) const PLUGIN_GROUP: &str = "flag";
 
+/// The address of the group that runs without quorum. No client uses it.
+pub(crate) const ARBITRATED_IP: std::net::Ipv4Addr = std::net::Ipv4Addr::new(10, 99, 0, 150);
+
 #[derive(Debug, Default)]
 pub(crate) struct Configuration {
     pub(crate) edits: BTreeSet<Edit>,
     pub(crate) names: Names,
     pub(crate) gate: Gate,
     pub(crate) has_plugin: bool,
+    pub(crate) without_quorum: bool,
 }
 
 impl Configuration {
@@ -34,6 +38,12 @@ impl Configuration {
                 "[[type]]\nname = 'flag-file'\nlibrary = '{PLUGIN_LIBRARY}'\n[[group]]\nname = '{PLUGIN_GROUP}'\n\
                  [[group.resource]]\nname = 'file'\ntype = 'flag-file'\nexclusive = 'none'\n\
                  [group.resource.parameters]\npath = '/run/chaos-flag'\n"
+            );
+        }
+        if self.without_quorum {
+            text += &format!(
+                "[[group]]\nname = 'edge'\nwithout_quorum = 'run'\n\
+                 [[group.resource]]\nname = 'edge-ip'\ntype = 'ip-address'\naddress = '{ARBITRATED_IP}/24'\n"
             );
         }
         Ok(text)

@@ -68,6 +68,9 @@ struct Args {
     /// The lease gate of the nodes; nftables needs Linux 6.9 and a stateless workload
     #[arg(long, value_enum, default_value = "ebpf")]
     gate: Gate,
+    /// Add a virtual IP that runs without quorum
+    #[arg(long)]
+    without_quorum: bool,
     /// The distribution of the hosts [default: this machine's]
     #[arg(long, value_name = "NAME", value_parser = ["debian-13", "sid"])]
     distribution: Option<String>,
@@ -126,6 +129,7 @@ impl Args {
         let program = program + &postgresql.unwrap_or_default();
         let distribution = self.distribution.as_ref().map(|name| format!(" --distribution {name}"));
         let program = program + &distribution.unwrap_or_default();
+        let program = program + if self.without_quorum { " --without-quorum" } else { "" };
         let gate = if self.gate == Gate::Nftables { " --gate nftables" } else { "" };
         format!(
             "cargo xtask chaos {workload} --topology {topology}{gate} --seed {seed} --steps {steps}{program}"
@@ -187,6 +191,7 @@ fn test(args: &Args, seed: u64, last_step: &mut u32) -> Result<(), Error> {
         lab::Lab::boot_own_kernels(&lab.hosts()[topology::STORAGE_HOST.index()..])?;
     }
     let mut cluster = cluster::Cluster::install(&lab, args.topology(), args.gate, args.workload, &programs)?;
+    cluster.without_quorum = args.without_quorum;
     if args.faults() == Faults::WithDatabase {
         cluster.consumers = Some(consumers::Consumers::install(&cluster, args.postgresql.as_deref())?);
     }

@@ -10,6 +10,7 @@ pub(crate) mod owners;
 pub(crate) mod primaries;
 pub(crate) mod recovery;
 pub(crate) mod slots;
+pub(crate) mod without_quorum;
 pub(crate) mod writes;
 
 /// A violated guarantee, with the evidence.

@@ -15,6 +15,7 @@ mod files;
 mod outages;
 mod renames;
 mod stalls;
+mod without_quorum;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -55,6 +56,7 @@ struct Run<'a> {
     referee: Referee,
     /// The referee's time up to which its replies were checked.
     referee_checked: Duration,
+    arbitrated: Option<without_quorum::ArbitratedAddress>,
     primaries: PrimaryOracle,
     /// The number of acknowledged writes that `primaries` has seen.
     writes_checked: usize,
@@ -147,6 +149,10 @@ impl<'a> Run<'a> {
             )?,
             referee: cluster.host(REFEREE_HOST).watch_address(VIRTUAL_IP, Network::First)?,
             referee_checked: Duration::ZERO,
+            arbitrated: cluster
+                .without_quorum
+                .then(|| without_quorum::ArbitratedAddress::watch(cluster))
+                .transpose()?,
             primaries: PrimaryOracle::default(),
             writes_checked: 0,
             active: BTreeMap::new(),
@@ -191,6 +197,7 @@ impl<'a> Run<'a> {
             self.wait_until(|run| Ok(run.timeline.now() >= run.last_action + step.pause))?;
             if step.settle {
                 self.settle()?;
+                self.await_arbitrated_address()?;
             }
         }
         // A replay that ends at a failed step must fail as well, so this comes before the causes are removed.
@@ -229,6 +236,9 @@ impl<'a> Run<'a> {
         let next = self.referee.elapsed().saturating_sub(Duration::from_secs(1));
         owners::check_address(&self.referee.since(self.referee_checked).multiple_owners())?;
         self.referee_checked = next;
+        if let Some(address) = &mut self.arbitrated {
+            address.check_owners(self.active.values().any(crate::oracle::without_quorum::splits_link))?;
+        }
         if !self.cluster.workload.is_stateless() {
             let writes = self.client.all_writes(self.writes_checked);
             self.writes_checked += writes.len();

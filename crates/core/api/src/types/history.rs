@@ -106,6 +106,8 @@ word_enum! {
         Moved = "moved",
         /// An instance became the primary.
         Promoted = "promoted",
+        /// The group has `without_quorum`, and came online on a second node.
+        TwoOwners = "two-owners",
         /// The group stopped serving although it should run.
         Down = "down",
         /// The group was set offline or removed.
@@ -116,7 +118,7 @@ word_enum! {
 impl PeriodKind {
     /// Whether the group served clients in the period.
     pub fn is_online(self) -> bool {
-        matches!(self, Self::Online | Self::Moved | Self::Promoted)
+        matches!(self, Self::Online | Self::Moved | Self::Promoted | Self::TwoOwners)
     }
 
     /// The state of the group in the period: `online`, `down` or `offline`.

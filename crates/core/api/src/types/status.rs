@@ -279,6 +279,9 @@ pub struct GroupStatus {
     pub degraded: Option<String>,
     /// The resources of the group.
     pub resources: Vec<ResourceStatus>,
+    /// Whether the group keeps running without quorum. Absent if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub runs_without_quorum: bool,
     /// The nodes whose instances are promoted. Present only for a clone with roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primaries: Option<Vec<String>>,

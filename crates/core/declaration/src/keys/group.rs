@@ -9,7 +9,7 @@ use super::{COMMAND, FLAG, HOOK, Key, Keyword, RESOURCE, Table, duration_in, fie
 use model::catalogue::Kind;
 use model::desired::{
     Clones, Day, DrillPolicy, Effect, GroupPolicy, GroupSpec, MultipleActivePolicy, Rule, SCORE_MAX,
-    SeparationScope,
+    SeparationScope, WithoutQuorum,
 };
 use std::ops::RangeInclusive;
 
@@ -210,6 +210,12 @@ pub static GROUP: Table<GroupSpec, GroupPolicy> = Table {
             .requires_protocol(5)
             .diff_after("failback_delay")
             .bind(field!(policy.network_probes)),
+        Key::new("without_quorum", OneOf(WithoutQuorum::keywords), "Whether the group runs on a node without quorum.")
+            .details("Only for addresses and stateless services. See [Running without quorum](without-quorum.md).")
+            .defaults_to("`\"stop\"`")
+            .requires_protocol(5)
+            .diff_after("failback_delay")
+            .bind(field!(policy.without_quorum)),
         Key::new("clones", Subsection(&CLONES), "Runs the group on several nodes.")
             .details("See [Clones](clones.md).")
             .diff_with(|group, key| {

@@ -7,7 +7,7 @@ use crate::read::{Section, read_list, read_stall_policy, read_text};
 use crate::types::Kind;
 use model::desired::{
     Day, Exclusive, FailureLimit, FormerName, HookState, MultipleActivePolicy, OnFail, OnPublish, Profile,
-    SeparationScope, StallPolicy, WebhookFormat, WhenNoneReady,
+    SeparationScope, StallPolicy, WebhookFormat, WhenNoneReady, WithoutQuorum,
 };
 use model::{AbsolutePath, ConfigDuration, GroupName};
 
@@ -120,7 +120,7 @@ macro_rules! keywords {
 }
 
 keywords!(
-    [Day, HookState, OnFail, OnPublish, Profile, WebhookFormat, WhenNoneReady],
+    [Day, HookState, OnFail, OnPublish, Profile, WebhookFormat, WhenNoneReady, WithoutQuorum],
     Self::ALL.map(|value| (value.as_str(), value))
 );
 keywords!([Exclusive], [Self::Gate, Self::Process, Self::None].map(|value| (value.as_str(), value)));

@@ -15,6 +15,7 @@ use model::{AbsolutePath, GroupName, NodeName};
 pub(crate) struct LocatedGroupPolicy {
     pub(crate) value: GroupPolicy,
     pub(crate) renamed_from: Option<Span>,
+    pub(crate) without_quorum: Option<Span>,
     pub(crate) scores: Vec<Located<NodeName>>,
     pub(crate) rules: Vec<LocatedRule>,
     /// The nodes that the hooks name.
@@ -44,6 +45,7 @@ pub(super) fn read_group_policy(section: &Section<'_>, findings: &mut Findings<'
     let reads_from = spans.remove("reads_from").zip(value.reads_from.clone());
     let mut located = LocatedGroupPolicy {
         reads_from: reads_from.map(|(span, value)| Located { value, span }),
+        without_quorum: spans.remove("without_quorum"),
         hook_nodes,
         value,
         rules: read_rules(section, findings),

@@ -97,6 +97,7 @@ pub fn failover_conditions(
     let tiebreaker = state.witnesses.iter().find(|(id, _)| observed.voters.contains(id));
     let mut conditions = FailoverConditions {
         voters: observed.voters.iter().filter_map(name).collect(),
+        leader: observed.me.as_ref().and_then(name),
         impaired: observed.impaired_nodes().iter().filter_map(name).collect(),
         tiebreaker: tiebreaker.map(|(_, witness)| witness.name.clone()),
         ..FailoverConditions::default()

@@ -54,13 +54,11 @@ pub(super) fn evaluate_health(
     let running: Vec<&InstanceView> = instances.filter(|copy| copy.is_running(group)).collect();
     let reason = baseline.reasons.get(&group.name).map_or("", String::as_str);
     if running.is_empty() {
-        return match baseline.serving.contains_key(&group.name) {
-            _ if is_intentionally_stopped(group, view, design) => Health::Stopped,
-            _ if state.groups.get(&group.name).is_some_and(|record| !record.restart_grace.is_empty()) => {
-                Health::Down("the group's state is unknown while the daemon on its node restarts".to_owned())
+        return match is_intentionally_stopped(group, view, design) {
+            true => Health::Stopped,
+            false => {
+                evaluate_absence(group, state, known, baseline.serving.contains_key(&group.name), reason)
             }
-            true => Health::Down(format!("the group has not finished starting ({reason})")),
-            false => Health::Down(reason.to_owned()),
         };
     }
     let degradations = known.map(|known| known.degradations.join("; ")).filter(|text| !text.is_empty());
@@ -87,6 +85,29 @@ pub(super) fn evaluate_health(
         Health::Degraded(problems.join("; "))
     } else {
         describe_untracked_devices(state, group).or(degradations).map_or(Health::Healthy, Health::Degraded)
+    }
+}
+
+/// The health of a group that should run, and does so on no available node.
+fn evaluate_absence(
+    group: &GroupSpec,
+    state: &ClusterState,
+    known: Option<&planner::GroupView>,
+    is_planned: bool,
+    reason: &str,
+) -> Health {
+    let mut instances = known.into_iter().flat_map(|known| &known.instances);
+    if let Some(instance) = instances.find(|it| group.runs_without_quorum() && it.is_running(group)) {
+        Health::Degraded(format!(
+            "it runs without quorum on {}, which the leader cannot reach",
+            instance.node
+        ))
+    } else if state.groups.get(&group.name).is_some_and(|record| !record.restart_grace.is_empty()) {
+        Health::Down("the group's state is unknown while the daemon on its node restarts".to_owned())
+    } else if is_planned {
+        Health::Down(format!("the group has not finished starting ({reason})"))
+    } else {
+        Health::Down(reason.to_owned())
     }
 }
 

@@ -7,7 +7,7 @@ use model::{GroupName, HumanDuration, NodeName};
 use planner::hypothesis::Hypothesis;
 use planner::impact::{Baseline, Impact, TakeoverDoubt};
 use planner::{NodeAvailability, View};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The effect of a node loss on a group. Ordered by importance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,9 +62,19 @@ pub(super) fn node_losses(
         let is_fenced = terms.keys().filter_map(terms_of).any(|terms| terms.is_fenced);
         let scenario =
             Scenario { state, view: &baseline.view, node, has_quorum: aftermath.has_quorum, is_fenced };
+        let exposed = baseline.view.conditions.list_exposed_nodes(node);
+        for (group, loss) in list_possible_interruptions(&scenario, baseline, &aftermath.impacts, &exposed) {
+            losses.entry(group).or_default().push(loss);
+        }
         for (name, impact) in aftermath.impacts {
             let Some(group) = groups.get(&name) else { continue };
-            let loss = scenario.evaluate_loss(group, impact, terms_of(&name));
+            let mut loss = scenario.evaluate_loss(group, impact, terms_of(&name));
+            if let Some(risk) = crate::arbitrated::describe_remaining_risk(group).filter(|_| !loss.is_fatal) {
+                loss.reason = format!("{}, also without quorum; {risk}", loss.reason);
+            }
+            if let Some(successor) = loss.successor.as_ref().filter(|it| exposed.contains(it)) {
+                loss.reason += &format!("; this assumes that {successor} can reach the next leader");
+            }
             losses.entry(name).or_default().push(loss);
         }
     }
@@ -73,6 +83,28 @@ pub(super) fn node_losses(
         losses.sort_by_key(|loss| (!loss.is_fatal, loss.outcome, !serves(&loss.node)));
     }
     losses
+}
+
+/// The groups that the loss of the leader interrupts only if the election leaves their node without a lease.
+fn list_possible_interruptions(
+    scenario: &Scenario<'_>,
+    baseline: &Baseline<'_>,
+    certain: &BTreeMap<GroupName, Impact>,
+    exposed: &BTreeSet<&NodeName>,
+) -> Vec<(GroupName, NodeLoss)> {
+    let groups = scenario.state.spec.groups.iter().filter(|_| !exposed.is_empty());
+    let unaffected =
+        groups.filter(|group| !group.runs_without_quorum() && !certain.contains_key(&group.name));
+    let losses = unaffected.filter_map(|group| {
+        let [owner] = &baseline.serving.get(&group.name)?[..] else { return None };
+        let text = format!(
+            "the group is interrupted unless {owner}, which has a faulty link, can reach the next leader"
+        );
+        exposed
+            .contains(owner)
+            .then(|| (group.name.clone(), scenario.new_loss(LossOutcome::Interrupted, &text)))
+    });
+    losses.collect()
 }
 
 /// The loss of one node.
@@ -89,7 +121,8 @@ impl Scenario<'_> {
     /// `terms` are the group's takeover terms on the lost node, if the group is on that node.
     fn evaluate_loss(&self, group: &GroupSpec, impact: Impact, terms: Option<&TakeoverTerms>) -> NodeLoss {
         // A group on another node is affected through a group on the lost node, and may wait for the same fence.
-        let has_gap = self.view.conditions.quorum_gaps_ms.contains_key(self.node);
+        let has_gap =
+            !group.runs_without_quorum() && self.view.conditions.quorum_gaps_ms.contains_key(self.node);
         let is_fenced = !has_gap && terms.map_or(self.is_fenced, |terms| terms.is_fenced);
         let when = |after_ms: u64| match after_ms {
             _ if is_fenced => format!("once {} is fenced", self.node),
@@ -162,7 +195,7 @@ impl Scenario<'_> {
         if terms.is_some() && !has_other_owner(self.state, group, self.node) {
             return down("because no other node may run it");
         }
-        if !self.has_quorum {
+        if !self.has_quorum && !group.runs_without_quorum() {
             return self.loss_without_quorum();
         }
         if self.state.spec.maintenance || known.is_some_and(|known| known.maintenance) {

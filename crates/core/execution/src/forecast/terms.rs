@@ -146,6 +146,7 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
                 None => takeover_bound(state, &group.name, *id, &hypothetical_ownership(group)),
             };
             let mut terms = TakeoverTerms::new(state, &view.conditions, &member.name, &bound);
+            terms.wait = terms.wait.max(arbitration_wait(state, group));
             match protection::wait_ms(terms.wait) {
                 Some(ms) if is_owner => {
                     let waits = view.conditions.takeover_waits_ms.entry(group.name.clone()).or_default();
@@ -170,6 +171,13 @@ pub(super) fn add_terms(state: &ClusterState, view: &mut View, owners: Owners) -
         }
     }
     all
+}
+
+/// The time for which the other nodes wait for the advertisements of a lost owner.
+fn arbitration_wait(state: &ClusterState, group: &GroupSpec) -> Wait {
+    let timers = membership::timers::Timers::for_profile(state.spec.profile);
+    let wait = state.is_arbitrated(group).then(|| crate::arbitrated::timing_of(&timers).takeover_wait());
+    Wait::For(wait.unwrap_or_default())
 }
 
 /// The ownership that a node would receive. Generation 0 marks it as hypothetical.

@@ -77,7 +77,8 @@ impl Checker {
     fn check_effect(&mut self, effect: &Effect, outbox: &Outbox) -> Result<(), String> {
         match effect {
             Effect::OpenGate { ownership, .. }
-                if self.released.get(&ownership.group) >= Some(&ownership.generation) =>
+                if ownership.generation != Generation::ARBITRATED
+                    && self.released.get(&ownership.group) >= Some(&ownership.generation) =>
             {
                 return Err(format!("{ownership} is opened after its release"));
             }
@@ -133,9 +134,9 @@ impl Parts<'_> {
             if self.ownerships.generation(group) != Some(generation) {
                 return Err(format!("group {group} is open in generation {generation}, which is not held"));
             }
-            if !self.ownerships.is_inheritance_known()
-                || self.ownerships.inherited_generation(group) == Some(generation)
-            {
+            let may_be_inherited = !self.ownerships.is_inheritance_known()
+                || self.ownerships.inherited_generation(group) == Some(generation);
+            if may_be_inherited && generation != Generation::ARBITRATED {
                 return Err(format!(
                     "group {group} is open, but a previous incarnation may have released it"
                 ));

@@ -76,6 +76,12 @@ impl GroupLifecycle {
         self.pending_starts.clear();
     }
 
+    /// Changes the generation of an open group, which only an arbitrated lease allows.
+    pub(super) fn renumber(&mut self, generation: Generation) {
+        debug_assert!(self.phase.is_open(), "a group that is {:?} keeps its generation", self.phase);
+        self.phase = Phase::Open(generation);
+    }
+
     /// Does nothing if the group is closed.
     pub(super) fn begin_closing(&mut self) {
         if let Some(generation) = self.phase.generation() {

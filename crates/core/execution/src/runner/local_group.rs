@@ -29,6 +29,8 @@ pub(super) struct LocalGroup {
     pub(super) changed_at_report: u64,
     /// The result of the group's drill on this node, which the runner only reports.
     pub(super) standby: Option<crate::drill::StandbyReport>,
+    /// The state of its arbitration, which the runner only reports.
+    pub(super) arbitration: Option<Box<crate::arbitrated::ArbitrationReport>>,
     /// The resources have changed since the monitors received the stop order.
     pub(super) is_stop_order_outdated: bool,
     pub(super) enforcement: EnforcementLog,
@@ -64,6 +66,7 @@ impl LocalGroup {
             failures: Vec::new(),
             changed_at_report: 0,
             standby: None,
+            arbitration: None,
             is_stop_order_outdated: false,
             enforcement: EnforcementLog::default(),
         }
@@ -189,6 +192,7 @@ impl LocalGroup {
             replication: (self.resources.values().filter(|resource| resource.state().is_serving()))
                 .find_map(|resource| resource.replication.clone()),
             added: added.into_iter().collect(),
+            arbitration: self.arbitration.clone(),
             standby: self.standby.clone().filter(|_| self.spec.is_some()),
             observations: list_observations(self).map(|(name, it)| (name.clone(), it.clone())).collect(),
         }

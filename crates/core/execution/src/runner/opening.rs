@@ -7,19 +7,102 @@ use super::lifecycle::{Phase, Transition, describe_state};
 use super::local_group::LocalGroup;
 use super::records::Records;
 use super::{Clock, Effect, Notice, OrderError, Runner};
+use crate::arbitrated::ArbitrationReport;
 use lease::GroupGeneration;
-use model::stored::RestartGrace;
+use model::stored::{Command, RestartGrace};
 use model::{Generation, GroupName, Moment};
 use planner::State;
 use resource_api::Verb;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Runner {
     /// Repeats the release of ownerships that this or a previous incarnation may have released.
     pub(super) fn retry_releases(&mut self, clock: Clock) {
         let is_inactive = |group: &GroupName| self.groups.get(group).is_none_or(LocalGroup::is_inactive);
         for ownership in self.ownerships.take_due_releases(clock.boot, is_inactive) {
-            self.close_and_release(&ownership);
+            if self.ownerships.is_unrecorded(&ownership.group) {
+                // The group runs in another generation.
+                self.ownerships.record_release(&ownership);
+                let ownerships = vec![(ownership.group, ownership.generation)];
+                self.outbox.push(Effect::Propose(Command::Release { node: self.me, ownerships }.into()));
+            } else {
+                self.close_and_release(&ownership);
+            }
+        }
+    }
+
+    /// Processes a step of the arbitration: the lease and the report of each group in which this node takes part.
+    pub(crate) fn apply_arbitration(
+        &mut self,
+        clock: Clock,
+        results: &BTreeMap<GroupName, (Option<Moment>, ArbitrationReport)>,
+    ) {
+        let leases = results.iter().map(|(group, (lease, _))| (group.clone(), *lease)).collect();
+        for group in self.arbitrated.replace_results(leases).iter().chain(results.keys()) {
+            let report = results.get(group).map(|(_, report)| report);
+            if let Some(local) =
+                self.groups.get_mut(group).filter(|local| local.arbitration.as_deref() != report)
+            {
+                local.arbitration = report.cloned().map(Box::new);
+                self.groups.mark_changed(group);
+            }
+        }
+        if self.follow_arbitrated_leases(clock) {
+            self.holder.apply_ownerships(self.revision(), self.ownerships.list_all());
+            self.adopt_running_groups(clock);
+        }
+        for group in results.keys() {
+            if self.arbitrated.is_missing(clock.boot, group) {
+                self.expire_group(clock, group);
+            }
+            self.stop_if_expired(clock, group);
+            // A deadline that is written here is not limited to the end of a restart grace period.
+            let is_renewed =
+                !self.arbitrated.needs_quorum(group) && self.records.restart_grace(group).is_zero();
+            if let Some(generation) = self.groups.phase(group).generation().filter(|_| is_renewed) {
+                self.extend_group_deadline(clock, &GroupGeneration { group: group.clone(), generation });
+            }
+        }
+    }
+
+    /// Gives each group with a sufficient arbitrated lease its generation in the database, or else the arbitrated one.
+    /// Returns whether that has changed an ownership.
+    pub(super) fn follow_arbitrated_leases(&mut self, clock: Clock) -> bool {
+        let leases = self.arbitrated.list_sufficient();
+        for group in self.holder.replace_arbitrated_leases(leases.clone()) {
+            if self.ownerships.is_unrecorded(&group) || self.lease_remaining(clock).is_zero() {
+                self.expire_group(clock, &group);
+            }
+        }
+        let mut unrecorded = BTreeSet::new();
+        for group in leases.into_keys() {
+            let Some(local) = self.groups.get_mut(&group) else { continue };
+            let generation = match local.phase() {
+                Phase::Opening(generation) | Phase::Closing(generation) => generation,
+                phase => {
+                    self.ownerships.find_usable(&group, phase.generation()).unwrap_or(Generation::ARBITRATED)
+                }
+            };
+            if local.phase().is_open() && local.phase().generation() != Some(generation) {
+                local.lifecycle.renumber(generation);
+                self.groups.mark_changed(&group);
+            }
+            unrecorded.extend((generation == Generation::ARBITRATED).then(|| group.clone()));
+            self.holder.renumber_gate(&GroupGeneration { group, generation });
+        }
+        self.ownerships.set_unrecorded(unrecorded)
+    }
+
+    /// Ends the deadline of a group that is not closed.
+    fn expire_group(&mut self, clock: Clock, group: &GroupName) {
+        if let Some(generation) = self.groups.phase(group).generation()
+            && !self.holder.has_expired(clock.boot, group)
+        {
+            self.holder.adopt_gate(
+                clock.boot,
+                GroupGeneration { group: group.clone(), generation },
+                clock.boot,
+            );
         }
     }
 
@@ -68,6 +151,7 @@ impl Runner {
             |local: &LocalGroup| local.phase().is_closed() && !local.has_state(State::Unknown);
         for (group, generation) in self.records.revoked_in_maintenance() {
             if !self.ownerships.is_released(group, generation)
+                && self.arbitrated.needs_quorum(group)
                 && self.groups.get(group).is_some_and(is_probed_and_closed)
             {
                 self.holder.adopt_gate(
@@ -113,7 +197,7 @@ impl Runner {
         let mut reordered = Vec::new();
         for (GroupGeneration { group, .. }, until) in extended {
             // An adopted deadline may include a grace period that has ended since.
-            let lease = self.holder.lease_expiry().filter(|lease| *lease < until);
+            let lease = self.holder.lease_expiry_of(&group).filter(|lease| *lease < until);
             let until =
                 lease.map_or(until, |lease| until.min(lease.plus(self.records.restart_grace(&group))));
             while ungated.next_if(|name| **name < group).is_some() {}
@@ -206,7 +290,7 @@ impl Runner {
             Phase::Opening(generation) | Phase::Open(generation) if generation == current => return Ok(()),
             _ => return refuse(format!("group {group} is being stopped on this node")),
         }
-        self.ensure_protection_recorded()?;
+        self.ensure_protected(clock, group)?;
         if phase.is_closed() {
             self.ensure_not_released(ownership, found_running)?;
         }
@@ -232,8 +316,13 @@ impl Runner {
         Ok(())
     }
 
-    fn ensure_protection_recorded(&self) -> Result<(), OrderError> {
-        if !self.protection_matches_record {
+    fn ensure_protected(&self, clock: Clock, group: &GroupName) -> Result<(), OrderError> {
+        if self.arbitrated.is_missing(clock.boot, group) {
+            return Err(OrderError::InvalidState(format!(
+                "another node may still run {group} without quorum"
+            )));
+        }
+        if !self.protection_matches_record && self.arbitrated.needs_quorum(group) {
             let why = "this node's current gate and watchdog are not recorded in the cluster database yet";
             return Err(OrderError::InvalidState(why.to_owned()));
         }
@@ -337,7 +426,9 @@ impl Runner {
         self.ownerships.record_release(ownership);
         self.outbox
             .push(Effect::GroupClosed { group: group.clone(), targets: self.holders().gate_targets(group) });
-        self.outbox.push(Effect::Release(ownership.clone()));
+        if ownership.generation != Generation::ARBITRATED {
+            self.outbox.push(Effect::Release(ownership.clone()));
+        }
         self.groups.mark_changed(group);
     }
 

@@ -137,7 +137,7 @@ impl Runner {
             control.resource_mut().text.clear();
             if control.local.phase().is_open() {
                 // Write the gates before the start, because a resource that is new in a running group needs its gate too.
-                self.extend_group_deadline(clock, ownership)?;
+                self.extend_group_deadline(clock, ownership);
                 self.require_control(group, name)?.start_or_probe();
             } else {
                 control.local.lifecycle.defer_start(name.clone());
@@ -171,14 +171,13 @@ impl Runner {
     }
 
     /// Extends the deadline of an open group, which writes the gates of all its resources.
-    fn extend_group_deadline(&mut self, clock: Clock, ownership: &GroupGeneration) -> Result<(), OrderError> {
+    pub(super) fn extend_group_deadline(&mut self, clock: Clock, ownership: &GroupGeneration) {
         if let Some(until) = self.holder.extend_deadline(clock.boot, ownership) {
             let group = ownership.group.clone();
-            let addresses_up = addresses_up(self.require_group(&group)?);
+            let addresses_up = self.groups.get(&group).map(addresses_up).unwrap_or_default();
             let targets = self.holders().gate_targets(&group);
             self.outbox.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
         }
-        Ok(())
     }
 
     /// Does nothing if the resource is unknown.

@@ -27,6 +27,8 @@ enum Inheritance {
 pub(super) struct Ownerships {
     /// As the local database records them.
     held: BTreeMap<GroupName, Generation>,
+    /// The groups that are owned in [`Generation::ARBITRATED`], whatever `held` contains.
+    unrecorded: BTreeSet<GroupName>,
     /// The held ownerships that directly follow an earlier one of the same group on this node.
     following: BTreeSet<GroupName>,
     /// The latest generation of each group that was released here, or that a previous incarnation may have released.
@@ -37,14 +39,35 @@ pub(super) struct Ownerships {
 }
 
 impl Ownerships {
-    pub(super) fn apply(&mut self, held: &BTreeMap<GroupName, Generation>, following: BTreeSet<GroupName>) {
-        self.held.clone_from(held);
+    pub(super) fn apply(&mut self, held: BTreeMap<GroupName, Generation>, following: BTreeSet<GroupName>) {
         self.following = following;
         self.release_retried_at.retain(|name, _| held.contains_key(name));
+        self.held = held;
+    }
+
+    /// Returns whether the set has changed.
+    pub(super) fn set_unrecorded(&mut self, groups: BTreeSet<GroupName>) -> bool {
+        std::mem::replace(&mut self.unrecorded, groups) != self.unrecorded
+    }
+
+    pub(super) fn is_unrecorded(&self, group: &GroupName) -> bool {
+        self.unrecorded.contains(group)
+    }
+
+    /// The generation in the database, if the group is `open` in it or may still be opened in it.
+    pub(super) fn find_usable(&self, group: &GroupName, open: Option<Generation>) -> Option<Generation> {
+        let is_unused = |held: Generation| self.is_inheritance_known() && !self.is_released(group, held);
+        self.held.get(group).copied().filter(|held| open == Some(*held) || is_unused(*held))
+    }
+
+    pub(super) fn list_all(&self) -> BTreeMap<GroupName, Generation> {
+        let mut all = self.held.clone();
+        all.extend(self.unrecorded.iter().map(|group| (group.clone(), Generation::ARBITRATED)));
+        all
     }
 
     pub(super) fn generation(&self, group: &GroupName) -> Option<Generation> {
-        self.held.get(group).copied()
+        self.is_unrecorded(group).then_some(Generation::ARBITRATED).or_else(|| self.held.get(group).copied())
     }
 
     pub(super) fn find(&self, group: &GroupName) -> Option<GroupGeneration> {
@@ -52,15 +75,16 @@ impl Ownerships {
     }
 
     pub(super) fn is_held(&self, group: &GroupName) -> bool {
-        self.held.contains_key(group)
+        self.generation(group).is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.held.is_empty() && self.unrecorded.is_empty()
     }
 
     pub(super) fn follows_own(&self, group: &GroupName) -> bool {
-        self.following.contains(group)
+        // The arbitration has just probed the addresses, or their owner has handed them over.
+        self.following.contains(group) || self.is_unrecorded(group)
     }
 
     /// Call it whenever this incarnation has a lease. Every ownership that previous incarnations knew of was committed
@@ -96,7 +120,8 @@ impl Ownerships {
 
     /// Whether this or a previous incarnation may have released the generation.
     pub(super) fn is_released(&self, group: &GroupName, generation: Generation) -> bool {
-        self.released.get(group).is_some_and(|released| *released >= generation)
+        generation != Generation::ARBITRATED
+            && self.released.get(group).is_some_and(|released| *released >= generation)
     }
 
     pub(super) fn record_release(&mut self, ownership: &GroupGeneration) {
@@ -124,7 +149,7 @@ impl Ownerships {
             |group| self.release_retried_at.get(group).is_some_and(|at| at.plus(RELEASE_RETRY_DELAY) > now);
         let due: Vec<GroupGeneration> = (self.held.iter())
             .filter(|(group, generation)| self.is_released(group, **generation))
-            .filter(|(group, _)| !is_pending(*group) && is_inactive(group))
+            .filter(|(group, _)| !is_pending(*group) && (self.is_unrecorded(group) || is_inactive(group)))
             .map(|(group, generation)| GroupGeneration { group: group.clone(), generation: *generation })
             .collect();
         self.release_retried_at.extend(due.iter().map(|ownership| (ownership.group.clone(), now)));

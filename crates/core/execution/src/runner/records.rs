@@ -25,6 +25,8 @@ pub(super) struct Records {
     instances: BTreeMap<GroupName, InstanceRecord>,
     /// The revoked ownerships for which this node is recorded as a former disk owner.
     lost_disk_groups: BTreeSet<(GroupName, Generation)>,
+    /// The groups whose withdrawal waits for this node.
+    withdrawn: Vec<GroupName>,
     next_proposal: Moment,
 }
 
@@ -60,6 +62,8 @@ impl Records {
             Some((spec.name.clone(), record))
         });
         self.instances = ownerships.collect();
+        let withdrawn = state.withdrawals.iter().filter(|(_, withdrawal)| withdrawal.nodes.contains(&me));
+        self.withdrawn = withdrawn.map(|(group, _)| group.clone()).collect();
         let lost = state.reservations.former_owners.iter().filter(|former| former.node == me);
         self.lost_disk_groups = lost.map(|former| (former.group.clone(), former.generation)).collect();
     }
@@ -134,12 +138,26 @@ impl Records {
         let confirm =
             (!ownerships.is_empty()).then_some(Command::ConfirmConfiguration { node, ownerships, as_of });
         let end = (!groups.is_empty()).then_some(Command::EndRestartGrace { node, groups });
-        let commands: Vec<Command> =
-            confirm.into_iter().chain(end).chain(self.confirm_stops(node, local_groups)).collect();
+        let withdrawals = self
+            .has_completed_withdrawals(local_groups)
+            .then_some(Command::ConfirmWithdrawals { node, as_of });
+        let commands: Vec<Command> = [confirm, end, self.confirm_stops(node, local_groups), withdrawals]
+            .into_iter()
+            .flatten()
+            .collect();
         if !commands.is_empty() {
             self.next_proposal = now.plus(PROPOSAL_RETRY_DELAY);
         }
         commands
+    }
+
+    /// Whether a withdrawal waits for this node, and nothing that was withdrawn still runs here.
+    fn has_completed_withdrawals(&self, groups: &Groups) -> bool {
+        let is_current = |local: &LocalGroup| {
+            !local.has_pending_change() && !local.has_state(State::Unknown) && !local.phase().is_closing()
+        };
+        !self.withdrawn.is_empty()
+            && self.withdrawn.iter().filter_map(|name| groups.get(name)).all(is_current)
     }
 
     /// Confirms the revoked ownerships of which nothing is left on this node. Until a resource has been probed, it

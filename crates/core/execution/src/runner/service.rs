@@ -72,7 +72,7 @@ impl ServiceView<'_> {
         gap.into_iter().chain([current])
     }
 
-    fn status(&self) -> ServiceStatus {
+    pub(super) fn status(&self) -> ServiceStatus {
         let local = self.local;
         let needs_primary = local.has_primaries();
         let interruption = self.find_interruption();
@@ -89,7 +89,10 @@ impl ServiceView<'_> {
             false if unavailability == Some(&Unavailability::Starting) => true,
             false => required_resources(local).any(|resource| resource.state() == State::Starting),
         };
-        let serving = if is_serving { local.phase().generation() } else { None };
+        // The generation of a group that runs without quorum can change while it serves.
+        let is_arbitrated = local.spec.as_ref().is_some_and(|spec| spec.runs_without_quorum());
+        let open = local.phase().generation().filter(|_| is_serving);
+        let serving = open.map(|generation| if is_arbitrated { Generation::ARBITRATED } else { generation });
         ServiceStatus { group: local.name.clone(), serving, is_starting, interruption }
     }
 

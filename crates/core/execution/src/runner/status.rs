@@ -5,11 +5,14 @@ use super::lifecycle::Phase;
 use super::local_group::LocalGroup;
 use super::local_resource::{PendingChange, resource_id};
 use super::service::{ServiceStatus, ServiceView};
-use super::{Clock, Runner, VirtualIpState, activity, names, observations, reservations, virtual_ips};
+use super::{
+    Clock, Presence, Runner, VirtualIpState, activity, names, observations, reservations, virtual_ips,
+};
 use crate::drill::StandbyReport;
 use crate::observation::{Observation, Origin, RunningService};
 use crate::order::{ObservedFailure, Report};
 use crate::protection::service_unit;
+use arbitration::Activity;
 use model::stored::{ClusterState, Command, ReplicationReport, ReservationChange};
 use model::{Generation, GroupName, ResourceName};
 use planner::State;
@@ -23,6 +26,16 @@ impl Runner {
         let changed = self.groups.changed_since(since);
         let mut groups = changed.map(|local| (local.name.clone(), local.report())).collect();
         self.notes.report_orphans(&mut groups, since == 0);
+        self.create_report(since, groups)
+    }
+
+    /// A full report about these groups.
+    pub(crate) fn report_groups<'n>(&self, names: impl Iterator<Item = &'n GroupName>) -> Report {
+        let groups = names.filter_map(|name| Some((name.clone(), self.groups.get(name)?.report())));
+        self.create_report(0, groups.collect())
+    }
+
+    fn create_report(&self, since: u64, groups: BTreeMap<GroupName, crate::InstanceReport>) -> Report {
         Report {
             node: self.me,
             incarnation: self.incarnation,
@@ -42,12 +55,30 @@ impl Runner {
     /// The state of the instances that have changed since report number `since`. An interruption that has already
     /// ended precedes the current state of its instance.
     pub fn service_changes(&self, clock: Clock, since: u64) -> impl Iterator<Item = ServiceStatus> {
-        self.groups.changed_since(since).flat_map(move |local| {
-            let migration = self.migrations.get(&local.name);
-            let deadline = self.holder.deadline(&local.name);
-            ServiceView { now: clock.boot, local, migration, deadline, is_leaving: self.leaving }
-                .list_changes(since)
-        })
+        self.groups
+            .changed_since(since)
+            .flat_map(move |local| self.view_service(clock, local).list_changes(since))
+    }
+
+    fn view_service<'r>(&'r self, clock: Clock, local: &'r LocalGroup) -> ServiceView<'r> {
+        let (migration, deadline) = (self.migrations.get(&local.name), self.holder.deadline(&local.name));
+        ServiceView { now: clock.boot, local, migration, deadline, is_leaving: self.leaving }
+    }
+
+    /// The input of the arbitration for a group.
+    pub(crate) fn observe_presence(&self, clock: Clock, group: &GroupName) -> (Presence, Activity) {
+        let Some(local) = self.groups.get(group) else { return (Presence::Absent, Activity::Stopped) };
+        let activity = match self.view_service(clock, local).status().serving {
+            Some(_) => Activity::Serving,
+            None if local.may_run() => Activity::Active,
+            None => Activity::Stopped,
+        };
+        (Presence::new(local, self.leaving, self.ownerships.find_usable(group, None).is_some()), activity)
+    }
+
+    /// The generation that an order for the group must have.
+    pub(crate) fn generation_of(&self, group: &GroupName) -> Generation {
+        self.ownerships.generation(group).unwrap_or_default()
     }
 
     /// Records the promotion score that a resource agent has set. `None` means that the resource cannot be promoted.

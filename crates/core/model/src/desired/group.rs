@@ -35,6 +35,16 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
+    /// Whether `without_quorum` lets the group run.
+    pub fn runs_without_quorum(&self) -> bool {
+        self.policy.without_quorum != super::WithoutQuorum::Stop
+    }
+
+    /// Whether `possible_owners` allows the node.
+    pub fn is_possible_owner(&self, node: &NodeName) -> bool {
+        self.possible_owners.is_empty() || self.possible_owners.contains(node)
+    }
+
     /// Whether the group is a clone with primary instances.
     pub fn has_primaries(&self) -> bool {
         self.policy.clones.is_some_and(|clones| clones.primaries > 0)

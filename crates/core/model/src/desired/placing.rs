@@ -181,6 +181,9 @@ pub struct GroupPolicy {
     /// The group runs with a current replica of this database, or else with its primary. Since protocol 5.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reads_from: Option<GroupName>,
+    /// Whether the group runs on a node that has no quorum. Since protocol 5.
+    #[serde(skip_serializing_if = "is_default")]
+    pub without_quorum: super::WithoutQuorum,
 }
 
 impl GroupPolicy {

@@ -74,7 +74,7 @@ fn harmless_group(group: &GroupSpec) -> GroupSpec {
     let policy = copy_fields!(group.policy => GroupPolicy {
         priority, stickiness, scores, rules, runs_with, never_with, near, apart_by, start_after, prefer_after, uses,
         unmanaged, restarts, failovers, found_twice, clones, failback_delay_ms, renamed_from, files,
-        disposable, network_probes, reads_from,
+        disposable, network_probes, reads_from, without_quorum,
     });
     GroupSpec {
         name: group.name.clone(),

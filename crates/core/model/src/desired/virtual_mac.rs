@@ -37,3 +37,9 @@ mod tests {
         }
     }
 }
+
+impl std::fmt::Display for VirtualMac {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0.map(|byte| format!("{byte:02x}")).join(":"))
+    }
+}

@@ -384,6 +384,13 @@ pub enum Command {
         /// The time of the latest failure that the leader knew of. Later ones remain.
         until: Timestamp,
     },
+    /// Confirms that a node will not run what was [withdrawn](super::Withdrawal) up to a revision. Since protocol 5.
+    ConfirmWithdrawals {
+        /// The node, which has stored the revision or is confirmed down.
+        node: NodeId,
+        /// The revision.
+        as_of: Revision,
+    },
     /// Drains, pauses or resumes a node.
     SetNodeIntent {
         /// The node.

@@ -36,7 +36,7 @@ impl Command {
             Self::IfUnchanged { command, .. } => command.since_version().max(2),
             Self::UpdateFencing { change, .. } => fencing_version(change),
             Self::ReportCapabilities { capabilities, .. } => capabilities_version(capabilities),
-            Self::ClearFailedStarts { .. } => 5,
+            Self::ClearFailedStarts { .. } | Self::ConfirmWithdrawals { .. } => 5,
             Self::RestartInstances { .. } | Self::PublishFiles { .. } | Self::ReportFiles { .. } => 4,
             Self::RotateKeys { .. } | Self::AdvanceRotation { .. } | Self::SetMemberKeys { .. } => 4,
             Self::ConfirmConfiguration { .. }
@@ -83,7 +83,7 @@ impl Command {
             Self::Own { .. } | Self::OwnAll { .. } => "assign groups to nodes",
             Self::Release { .. } => "release groups",
             Self::Revoke { .. } => "revoke a lost node's groups",
-            Self::ConfirmConfiguration { .. } => "confirm the configuration of running groups",
+            Self::ConfirmConfiguration { .. } | Self::ConfirmWithdrawals { .. } => "confirm a configuration",
             Self::BeginRestartGrace { .. } | Self::EndRestartGrace { .. } => "keep groups over a restart",
             Self::BeginMigration { .. } | Self::AdvanceMigration { .. } => "migrate a group",
             Self::SetPrimary { .. } => "set the primary",

@@ -4,7 +4,7 @@ use super::{
     GroupRecord, NodeCapabilities, NodeIntent, Outcome, OwnershipStage, PROTOCOL, ProtocolRange,
     ReadinessRecord, RolloutRecord, SignedBaseline, SignerRecord, SoftwareVersion, VotePlace,
 };
-use crate::desired::{ClusterSpec, Profile};
+use crate::desired::{ClusterSpec, GroupSpec, Profile};
 use crate::{
     AbsolutePath, ClusterId, ClusterName, CredentialName, Endpoint, Generation, GroupName, Incarnation,
     NodeId, NodeName, RequestId, Revision, Secret, Timestamp, TokenId, TypeName,
@@ -83,6 +83,9 @@ pub struct ClusterState {
     /// The data sets that no resource uses, oldest first. Since protocol 4.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_data: Arc<Vec<super::RemovedData>>,
+    /// The edits of groups with `without_quorum` that are not in effect yet, by runtime name. Since protocol 5.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub withdrawals: BTreeMap<GroupName, super::Withdrawal>,
     /// The published files of groups. Since protocol 4.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<GroupName, Arc<super::FileRecord>>,
@@ -186,6 +189,24 @@ impl ClusterState {
     pub fn handed_over_groups(&self, node: NodeId) -> BTreeSet<GroupName> {
         let follows = |record: &GroupRecord| record.ownerships.get(&node).is_some_and(|copy| copy.follows);
         self.groups.iter().filter(|(_, record)| follows(record)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether the owner of a group needs the consent of the network, instead of the leader's lease or in addition to it.
+    pub fn is_arbitrated(&self, group: &GroupSpec) -> bool {
+        group.runs_without_quorum()
+            || self.withdrawals.contains_key(self.runtime_names.runtime_group(&group.name))
+    }
+
+    /// The members that `possible_owners` allows.
+    pub fn possible_owners(&self, group: &GroupSpec) -> impl Iterator<Item = NodeId> {
+        let allowed =
+            self.nodes.iter().filter(|(_, node)| node.confirmed && group.is_possible_owner(&node.name));
+        allowed.map(|(id, _)| *id)
+    }
+
+    /// Whether a withdrawal waits for the node.
+    pub fn awaits_withdrawal_on(&self, node: NodeId) -> bool {
+        self.withdrawals.values().any(|withdrawal| withdrawal.nodes.contains(&node))
     }
 
     /// Looks up a node by name.

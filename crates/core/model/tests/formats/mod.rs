@@ -9,6 +9,6 @@ test_support::golden::formats!(
     WebhookSpec, WebhookFormat, CheckSpec, BuiltinCheck, InitialAttribute, AnyOf<Target>, Target, GroupPolicy,
     SeparationScope, FailureLimit, MultipleActivePolicy, Clones, Profile, WhenNoneReady, StallPolicy, Rule,
     Effect, Condition, TimeWindow, Day, Date, SecretReference, TextOrSecret, Secret, Timestamp, FormerName,
-    DrillPolicy,
+    DrillPolicy, WithoutQuorum,
     FileScope, OnPublish,
 );

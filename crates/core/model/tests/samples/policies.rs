@@ -47,6 +47,7 @@ pub(super) fn group_policy() -> GroupPolicy {
             promote_stale: false,
         }),
         failback_delay_ms: None,
+        without_quorum: Default::default(),
         hooks: Vec::new(),
     }
 }

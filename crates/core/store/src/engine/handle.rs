@@ -280,6 +280,12 @@ impl<R: AsyncRuntime> Engine<R> {
         self.with_metrics(|metrics| metrics.current_term)
     }
 
+    /// Writes the commit pointer, so that a restart without a leader reaches the current state. Returns whether that has
+    /// succeeded; the engine reports a failure itself.
+    pub async fn sync_applied_state(&self) -> bool {
+        self.0.disk.write(Vec::new()).await.is_ok()
+    }
+
     /// Returns whether openraft has stopped. `stopped` in [`Self::raft_status`] gives the reason.
     pub fn has_stopped(&self) -> bool {
         self.with_metrics(|metrics| !self.is_core_running(metrics))

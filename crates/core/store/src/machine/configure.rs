@@ -36,7 +36,7 @@ pub(super) fn configure(
     }
     super::secrets::require_all(state, new.spec)?;
     let (next, Edit { renames, before }) = continuity::follow_edit(state, new.spec)?;
-    *state = next;
+    let ClusterState { spec: old_spec, runtime_names: old_names, .. } = std::mem::replace(state, next);
     let summary = summarize_changes(&before, new.spec, &renames);
     track_longest_profile(state, before.profile);
     if state.supports_protocol(2) {
@@ -54,6 +54,7 @@ pub(super) fn configure(
     }
     state.declaration = new.text.into();
     let mut accepted = Accepted::changed(ConfigurationApplied { by: ctx.actor_name(), summary });
+    accepted.notices.extend(super::withdrawals::follow_configuration(state, &old_spec, &old_names));
     accepted.notices.extend(state.spec.unsafe_gates().map(|(group, resource, problem)| {
         let (group, resource) = (group.name.clone(), resource.name.clone());
         GateUnsafeForStorage { group, resource, problem: problem.to_string() }.into()

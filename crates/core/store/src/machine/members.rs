@@ -113,9 +113,11 @@ pub(super) fn evict(state: &mut ClusterState, ctx: &CommandContext, name: &NodeN
         retire(state, ctx, id);
         return Ok(Accepted::changed(ThirdVoteCleared { place: place.at, by: ctx.actor_name() }));
     }
+    let withdrawals = super::withdrawals::follow_eviction(state, id);
     let owned = revoke_all(state, id);
     retire(state, ctx, id);
-    let accepted = Accepted::changed(NodeEvicted { node: name.clone(), by: ctx.actor_name() });
+    let mut accepted = Accepted::changed(NodeEvicted { node: name.clone(), by: ctx.actor_name() });
+    accepted.notices.extend(withdrawals);
     Ok(if owned { accepted.affects_ownership() } else { accepted })
 }
 

@@ -64,6 +64,8 @@ pub(super) fn form_from_backup(
 /// since the backup.
 fn nodes_that_may_run_groups(state: &ClusterState) -> BTreeSet<NodeId> {
     let owners = state.groups.values().flat_map(|group| group.ownerships.keys()).copied();
+    let owners =
+        owners.chain(state.withdrawals.values().flat_map(|withdrawal| withdrawal.nodes.iter().copied()));
     let former = owners.chain(state.unconfirmed_old_nodes()).filter(|id| state.evicted.contains_key(id));
     state.nodes.keys().copied().chain(former).collect()
 }
@@ -77,6 +79,7 @@ fn reset_old_cluster(state: &mut ClusterState, ctx: &CommandContext) {
     state.credentials.clear();
     state.witnesses.clear();
     state.fencing.clear();
+    state.withdrawals.clear();
     super::files::drop_history(state);
     state.reservations = model::stored::Reservations::default();
     for id in state.nodes.keys().copied().collect::<Vec<_>>() {

@@ -25,7 +25,9 @@ pub(crate) fn check(scenario: &Scenario, found: &CheckResult, width: Option<u16>
 
 /// Only a node knows the voters, and which protection each node has.
 fn describe_assumptions(scenario: &Scenario) -> Option<String> {
-    let tiebreaker = if scenario.view.nodes.len() == 2 { " (two nodes need a tiebreaker)" } else { "" };
+    let needs_quorum = scenario.spec.groups.iter().any(|group| !group.runs_without_quorum());
+    let tiebreaker =
+        if scenario.view.nodes.len() == 2 && needs_quorum { " (two nodes need a tiebreaker)" } else { "" };
     (!matches!(scenario.start, InitialState::FromNode(_))).then(|| {
         format!(
             "this assumes that the cluster keeps quorum{tiebreaker}, and has the fence devices or watchdogs that its \

@@ -105,6 +105,8 @@ fn forecast(status: &Status, width: Option<u16>) -> String {
 
 fn quorum_warning(status: &Status, width: Option<u16>) -> String {
     if status.lacks_spare_vote() {
+        let has_exceptions = status.groups.iter().any(|group| group.runs_without_quorum);
+        let except = if has_exceptions { ", except for the groups with `without_quorum`" } else { "" };
         let more = match status.nodes.len() == 2 && status.quorum.witness.is_none() {
             true => "; a witness prevents this: `steadfast token create --witness`",
             false => "",
@@ -114,9 +116,13 @@ fn quorum_warning(status: &Status, width: Option<u16>) -> String {
                 if voter.voter && !other.voter && other.state != api::NodeState::Down =>
             {
                 let advice = more.replace("; a", " A");
-                format!("If {} is lost, {} stops too.{advice}", sanitize(&voter.name), sanitize(&other.name))
+                format!(
+                    "If {} is lost, {} stops too{except}.{advice}",
+                    sanitize(&voter.name),
+                    sanitize(&other.name)
+                )
             }
-            _ => format!("if one more voter is lost, the cluster stops{more}"),
+            _ => format!("if one more voter is lost, the cluster stops{except}{more}"),
         };
         return format!("{}\n", tone(&wrap(&line, width, 2), Tone::Warning));
     }

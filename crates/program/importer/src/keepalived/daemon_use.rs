@@ -5,6 +5,7 @@ use super::includes::read_file;
 use super::location::Location;
 use crate::report::{Origin, Report};
 use std::collections::BTreeMap;
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -20,7 +21,7 @@ pub(super) struct DaemonSearch<'l> {
     /// `None` if no files are read.
     location: Option<&'l Location>,
     /// The first line of each script that names the daemon.
-    scripts: BTreeMap<PathBuf, Option<usize>>,
+    scripts: BTreeMap<PathBuf, io::Result<Option<usize>>>,
 }
 
 impl<'l> DaemonSearch<'l> {
@@ -30,7 +31,7 @@ impl<'l> DaemonSearch<'l> {
 
     /// Reports a loss if the command, or a script in it, names the daemon.
     pub(super) fn check_command(&mut self, command: &str, origin: &Origin, report: &mut Report) {
-        let Some(place) = self.find_use(command) else { return };
+        let Some(place) = self.find_use(command, origin, report) else { return };
         let text = format!(
             "{place} names keepalived, which no longer moves the addresses; change it, and import again. To give up \
              the addresses, let a tracked script without `weight` exit with 1"
@@ -38,14 +39,21 @@ impl<'l> DaemonSearch<'l> {
         report.lost(origin, text);
     }
 
-    fn find_use(&mut self, command: &str) -> Option<String> {
+    fn find_use(&mut self, command: &str, origin: &Origin, report: &mut Report) -> Option<String> {
         if names_daemon(command) {
             return Some("the command".to_owned());
         }
         let location = self.location?;
         absolute_paths(command).map(|path| location.map_path(path)).find_map(|path| {
-            let line = *self.scripts.entry(path.clone()).or_insert_with(|| search_script(&path));
-            Some(format!("line {} of {}", line?, path.display()))
+            let searched = self.scripts.entry(path.clone()).or_insert_with(|| search_script(&path));
+            if let Err(error) = searched {
+                let text = format!(
+                    "cannot check whether {} controls keepalived: {error}; import as root",
+                    path.display()
+                );
+                report.lost(origin, text);
+            }
+            Some(format!("line {} of {}", (*searched.as_ref().ok()?)?, path.display()))
         })
     }
 }
@@ -63,12 +71,18 @@ pub(super) fn is_executable(path: &Path) -> bool {
 }
 
 /// The number of the first line that names the daemon.
-fn search_script(path: &Path) -> Option<usize> {
+fn search_script(path: &Path) -> io::Result<Option<usize>> {
     if !has_script_extension(path) && !is_executable(path) {
-        return None;
+        return Ok(None);
     }
-    let text = read_file(path).ok().filter(|text| !text.starts_with("\x7fELF"))?;
-    text.lines().position(names_daemon).map(|index| index + 1)
+    match read_file(path) {
+        Ok(text) if !text.starts_with("\x7fELF") => {
+            Ok(text.lines().position(names_daemon).map(|index| index + 1))
+        }
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
+        // A missing script has its own remark, and a large file is a program.
+        _ => Ok(None),
+    }
 }
 
 fn split_words(text: &str) -> impl Iterator<Item = &str> {

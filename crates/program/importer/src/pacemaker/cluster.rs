@@ -78,7 +78,7 @@ impl<'c> Translation<'c> {
                 ("no-quorum-policy", _) => {
                     self.report.differs(
                         &origin,
-                        "a node without quorum always stops its groups; add a tiebreaker to a two-node cluster",
+                        "only groups with `without_quorum` run without quorum; add a tiebreaker to a two-node cluster with others",
                     );
                 }
                 ("shutdown-lock", _) if properties.flag(name) != Some(true) => self.report.same(&origin),

@@ -151,6 +151,7 @@ impl Observer {
         let records_losses = if leader.is_some() { leader == outages.node.id() } else { is_first };
         let uptime = self.started.map_or(Duration::ZERO, |(started, _)| clock::moment().since(started));
         let (me, up, silent) = (outages.node.name().clone(), trigger.up.clone(), self.silent.clone());
+        let advertised = list_advertisements(outages, now);
         let is_waiting = with_history(outages, move |loaded| {
             let here = Situation {
                 now,
@@ -166,11 +167,27 @@ impl Observer {
                 records_losses,
                 up: &up,
                 silent: &silent,
+                advertised: &advertised,
             };
             loaded.recorder.record_situation(&mut loaded.store, transitions, &here)
         });
         self.trigger = (is_waiting.await == Some(false)).then_some(trigger);
     }
+}
+
+/// The arrival of each node's latest advertisement.
+fn list_advertisements(outages: &OutageHistory, now: Timestamp) -> BTreeMap<NodeName, Timestamp> {
+    let arrivals = crate::running::with_coordinator(&outages.running, |it| {
+        it.arbiter.list_arrivals().collect::<Vec<_>>()
+    });
+    let to_wall_clock = |(id, at)| {
+        let age_ms = u64::try_from(clock::moment().since(at).as_millis()).ok()?;
+        Some((
+            outages.node.members.member(id)?.name,
+            Timestamp::from_unix_ms(now.unix_ms().saturating_sub(age_ms)),
+        ))
+    };
+    arrivals.into_iter().flatten().filter_map(to_wall_clock).collect()
 }
 
 async fn sample_packets(outages: &Arc<OutageHistory>) -> Option<(Vec<IpAddr>, u64)> {

@@ -4,6 +4,7 @@
 use super::{Planning, view};
 use crate::member::LocalMember;
 use api::{GroupState, ResourceState, ResourceStatus};
+use execution::arbitrated::{describe_remaining_risk, find_owner};
 use execution::observation::Unavailability;
 use execution::{InstanceReport, Report, Reports, ResourceReport};
 use model::desired::GroupSpec;
@@ -88,10 +89,30 @@ pub(crate) fn group_states(
 
 impl GroupInputs<'_> {
     pub(crate) fn reason(&self, spec: &GroupSpec) -> String {
+        if let Some((owner, advertised)) = find_owner(self.state, spec, &self.reports)
+            && let Some(risk) =
+                describe_remaining_risk(spec).filter(|_| self.plan.is_none() || advertised.is_some())
+        {
+            let how = if advertised.is_some() { "according to its advertisements" } else { "without quorum" };
+            return format!("{} runs the group {how}; {risk}", self.node.members.name(owner));
+        }
         match self.plan {
             Some(_) => self.planned.get(&spec.name).map_or_else(String::new, |report| report.reason.clone()),
             None => NO_PLAN_REASON.to_owned(),
         }
+    }
+
+    /// The owners of a group that runs without quorum; `None` if the database is the better source.
+    pub(crate) fn list_arbitrated_owners(&self, spec: &GroupSpec) -> Option<Vec<NodeId>> {
+        let open = || {
+            self.instances(spec)
+                .into_iter()
+                .filter(|(_, it)| it.open.is_some())
+                .map(|(node, _)| node)
+                .collect()
+        };
+        let owner = find_owner(self.state, spec, &self.reports).map(|(owner, _)| vec![owner]);
+        owner.or_else(|| (spec.runs_without_quorum() && self.plan.is_none()).then(open))
     }
 
     pub(crate) fn group_state(
@@ -113,7 +134,10 @@ impl GroupInputs<'_> {
 
     pub(crate) fn resource_statuses(&self, spec: &GroupSpec, record: &GroupRecord) -> Vec<ResourceStatus> {
         let instances = self.instances(spec);
-        let is_owner = |node: NodeId| record.ownerships.contains_key(&node);
+        let arbitrated = find_owner(self.state, spec, &self.reports);
+        let is_owner = |node: NodeId| {
+            arbitrated.map_or(record.ownerships.contains_key(&node), |(owner, _)| owner == node)
+        };
         let statuses = spec.resources.iter().map(|resource| {
             let reported = instances
                 .iter()
@@ -126,6 +150,12 @@ impl GroupInputs<'_> {
                 .max_by_key(|(node, report)| (state_severity(resource_state(report)), is_owner(*node)));
             let state = match reported.map_or(ResourceState::Offline, |(_, report)| resource_state(report)) {
                 ResourceState::Pending if runs_through_migration(record) => ResourceState::Online,
+                // An advertisement covers only the required resources.
+                ResourceState::Offline => match arbitrated.and_then(|(_, advertised)| advertised) {
+                    Some(true) if !resource.policy.optional => ResourceState::Online,
+                    Some(_) => ResourceState::Pending,
+                    None => ResourceState::Offline,
+                },
                 state => state,
             };
             // Messages say "this node", which readers take for the owner.

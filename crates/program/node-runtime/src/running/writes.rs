@@ -38,6 +38,13 @@ pub(super) fn record_failure(running: &Arc<LocalResources>, group: GroupName, fa
 pub(super) fn propose_once(node: &Arc<LocalMember>, command: Command) {
     let node = node.clone();
     scheduling::spawn(async move {
+        if matches!(command, Command::ConfirmWithdrawals { .. }) {
+            // This node promises that it has the edit even after a power loss.
+            let Some(engine) = node.engine() else { return };
+            if !engine.sync_applied_state().await {
+                return;
+            }
+        }
         if let Err(problem) = node.write(Actor::Node(node.name().clone()), command).await {
             tracing::debug!(%problem, "could not update a record of this node; the runner will retry");
         }

@@ -31,6 +31,7 @@ pub(crate) fn collect_alarms(
     let node = &overview.node;
     let mut alarms = local_alarms(overview, quorum);
     alarms.extend(old_node_alarms(state));
+    alarms.extend(super::arbitrated::withdrawal_alarms(node, state));
     alarms.extend(member_alarms(overview, quorum));
     alarms.extend(node.rejected_hello_alarms());
     alarms.extend(crate::requirements::requirement_alarms(&overview.requirements));

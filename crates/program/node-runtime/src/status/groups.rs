@@ -75,6 +75,7 @@ pub async fn local_groups(
             alarms.extend(crate::running::probe_ports::busy_port_alarms(&state, report));
             alarms.extend(super::alarms::unstopped_resource_alarms(&state, report));
             alarms.extend(evidence::drill_alarms(&state, report));
+            alarms.extend(super::arbitrated::arbitration_alarms(&state, report));
         }
         let statuses = map_groups(&here.planning, &state, &reports, |known, spec, record| {
             (group_status(known, spec, record, forecast.get(&spec.name)), failed_node(known, spec, record))
@@ -150,7 +151,10 @@ fn group_status(
         protection::wait_ms(takeover_wait::compute_takeover_wait(state, &spec.name, *id, copy))
     });
     let generation = record.ownerships.values().map(|copy| copy.generation.0).max();
-    let owners = owner_names(state, spec, record);
+    let owners = match known.list_arbitrated_owners(spec) {
+        Some(owners) => owners.into_iter().map(|id| known.node.members.name(id)).collect(),
+        None => owner_names(state, spec, record),
+    };
     GroupStatus {
         name: spec.name.to_string(),
         state: known.group_state(spec, record, &resources),
@@ -171,6 +175,7 @@ fn group_status(
         replication: super::replication::replica_statuses(state, spec, &known.reports),
         migration: super::migration::migration_status(state, record),
         resources,
+        runs_without_quorum: spec.runs_without_quorum(),
     }
 }
 

@@ -125,6 +125,7 @@ mod versions;
 mod virtual_machines;
 mod watchdog;
 mod webhooks;
+mod without_quorum;
 mod witness;
 mod witness_faults;
 mod working_dir;

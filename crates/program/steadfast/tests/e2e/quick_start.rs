@@ -1,6 +1,6 @@
-//! Runs every command of docs/quick-start.md, with the real package under a real systemd, and then upgrades the package.
+//! Runs the commands of docs/quick-start.md and of the README, with the real package under a real systemd.
 
-// needs-packages-full: postgresql
+// needs-packages-full: postgresql haproxy
 
 use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
 use lab::{Distribution, Init};
@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 const PAGE: &str = include_str!("../../../../../docs/quick-start.md");
+const README: &str = include_str!("../../../../../README.md");
 const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../packaging");
 
 fn shell(node: Node<'_>, script: &str) -> CommandOutput {
@@ -24,9 +25,7 @@ fn prepare(node: Node<'_>, packages: &Path) {
     let (units, packages) = (Init::UNITS, packages.display());
     let script = format!(
         "rm -rf /etc/apt/sources.list* /var/lib/steadfast /var/lib/man-db/auto-update; ln -s {packages}/*.deb .
-         cp {PACKAGING}/*.service {units}
-         rm -rf /etc/postgresql/* /var/lib/postgresql/*; install -d -o postgres /run/postgresql
-         pg_createcluster $(ls /usr/lib/postgresql | tail -n 1) main -- --no-sync"
+         cp {PACKAGING}/*.service {units}"
     );
     shell(node, &script).ok();
 }
@@ -55,16 +54,12 @@ fn run_blocks(cluster: &Cluster, part: &str) -> String {
     printed
 }
 
-#[test]
-#[ignore = "cargo xtask test --full"]
-fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
-    if Init::Systemd.supported().is_err()
-        || !["/usr/lib/postgresql", "/usr/bin/apt"]
-            .iter()
-            .all(|path| Distribution::selected().path(path).exists())
-    {
-        return lab::skip(test_name!(), "systemd, apt or PostgreSQL is not installed");
-    }
+fn has_systemd_apt_and(program: &str) -> bool {
+    Init::Systemd.supported().is_ok()
+        && [program, "/usr/bin/apt"].iter().all(|path| Distribution::selected().path(path).exists())
+}
+
+fn build_package() -> tempfile::TempDir {
     let packages = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let binaries = Path::new(env!("CARGO_BIN_EXE_steadfast")).parent().unwrap();
     let mut build = Command::new(format!("{PACKAGING}/build"));
@@ -77,9 +72,24 @@ fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
             .unwrap()
             .success()
     );
+    packages
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
+    if !has_systemd_apt_and("/usr/lib/postgresql") {
+        return lab::skip(test_name!(), "systemd, apt or PostgreSQL is not installed");
+    }
+    let packages = build_package();
     let cluster = hosts!(3);
     let [n1, n2, _] = cluster.all();
-    cluster.nodes().for_each(|node| prepare(node, packages.path()));
+    for node in cluster.nodes() {
+        prepare(node, packages.path());
+        let script = "rm -rf /etc/postgresql/* /var/lib/postgresql/*; install -d -o postgres /run/postgresql
+             pg_createcluster $(ls /usr/lib/postgresql | tail -n 1) main -- --no-sync";
+        shell(node, script).ok();
+    }
     let (setup, rest) = PAGE.split_once("## 4.").unwrap();
     let (usage, after_the_loss) = rest.split_once("## 5.").unwrap();
     run_blocks(&cluster, setup);
@@ -96,4 +106,30 @@ fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
 
     n2.host().kill().unwrap();
     assert!(run_blocks(&cluster, after_the_loss).ends_with("hello\n"));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn readme_pair_serves_after_the_loss_of_the_voter() {
+    if !has_systemd_apt_and("/usr/sbin/haproxy") {
+        return lab::skip(test_name!(), "systemd, apt or HAProxy is not installed");
+    }
+    let packages = build_package();
+    let cluster = hosts!(3);
+    let [n1, n2, client] = cluster.all();
+    for node in [n1, n2] {
+        prepare(node, packages.path());
+        // Debian starts HAProxy when it is installed.
+        let unit = format!("cp /lib/systemd/system/haproxy.service {}", Init::UNITS);
+        shell(node, &format!("{unit}; apt install -y ./steadfast_*.deb; systemctl start haproxy")).ok();
+    }
+    let site = "frontend shop\n bind :80\n http-request return status 200";
+    shell(n1, &format!("echo '{site}' >> /etc/haproxy/haproxy.cfg; systemctl restart haproxy")).ok();
+    let installation = README.split_once("## Installation").unwrap().1;
+    run_blocks(&cluster, installation.split_once("HAProxy at").unwrap().0);
+    let is_served = || shell(client, "curl -sf -m 1 http://10.99.0.100/").code == Some(0);
+    assert!(is_served());
+    eventually("web is protected", || n1.run("status").stdout.contains("web is protected"));
+    n1.host().kill().unwrap();
+    eventually("n2 serves the published site", is_served);
 }

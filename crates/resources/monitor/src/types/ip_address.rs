@@ -22,8 +22,6 @@
 
 mod announce;
 mod conflict;
-mod frames;
-mod interfaces;
 mod message;
 mod probe;
 mod relay;
@@ -32,16 +30,17 @@ mod routed;
 mod routes;
 mod rtnetlink;
 mod virtual_mac;
-mod wire;
 
 use super::params;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use announce::{AnnounceTask, start_announcing};
-use frames::Mac;
-use interfaces::{check_operational, format_cidr, has_own_address, select_interface};
 use message::{InterfaceAddress, Notification};
 use model::address::Network;
 use model::desired::{Route, VirtualMac};
+use neighbours::frames::Mac;
+use neighbours::interfaces::{
+    check_operational, format_cidr, has_own_address, is_virtual_mac_interface, select_interface,
+};
 use netlink::route::Link;
 use nonpoison::Mutex;
 use probe::ConflictingHost;
@@ -131,7 +130,7 @@ impl AddressResource {
         });
         with_links.filter(|(assigned, link)| {
             assigned.network.address == self.network.address
-                && (virtual_mac::is_managed(link)
+                && (is_virtual_mac_interface(link)
                     || self.interface.as_ref().is_none_or(|requested| link.has_name(requested)))
         })
     }
@@ -203,7 +202,7 @@ impl AddressResource {
         }
         // Another program may have changed the MAC address, but the name remains.
         let is_own = |link: &&Link| {
-            virtual_mac::is_managed(link)
+            is_virtual_mac_interface(link)
                 && self.mac.is_some()
                 && (link.mac.map(VirtualMac) == self.mac
                     || links.iter().any(|parent| self.is_carrier(link, parent)))
@@ -271,7 +270,7 @@ impl AddressResource {
     fn validate(&self) -> Outcome {
         let possible = self.take_snapshot().and_then(|snapshot| {
             let link = self.choose_interface(&snapshot)?;
-            check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why))
+            check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why.to_string()))
         });
         possible.err().unwrap_or_else(Outcome::done)
     }
@@ -279,7 +278,7 @@ impl AddressResource {
     fn choose_interface<'s>(&self, snapshot: &'s NetworkSnapshot) -> Result<&'s Link, Outcome> {
         let requested = self.interface.as_deref().or(self.is_routed.then_some(routed::DEFAULT_INTERFACE));
         select_interface(&self.network, requested, &snapshot.links, &snapshot.addresses)
-            .map_err(|why| Outcome::failed(Failure::Arguments, why))
+            .map_err(|why| Outcome::failed(Failure::Arguments, why.to_string()))
     }
 
     async fn online(&self, request: &Request) -> Result<Outcome, Outcome> {
@@ -302,11 +301,11 @@ impl AddressResource {
                 );
                 return Err(Outcome::failed(Failure::Arguments, why));
             }
-            check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
+            check_operational(link).map_err(|why| Outcome::failed(Failure::Generic, why.to_string()))?;
             return self.finish_start(link);
         }
         let link = chosen?.clone();
-        check_operational(&link).map_err(|why| Outcome::failed(Failure::Generic, why))?;
+        check_operational(&link).map_err(|why| Outcome::failed(Failure::Generic, why.to_string()))?;
         if request.arguments.get("skip-probe").is_none_or(|skip| skip != "true") {
             self.check_no_duplicate(&link, request).await?;
         }

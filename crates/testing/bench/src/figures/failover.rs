@@ -29,6 +29,7 @@ pub(crate) mod lost;
 pub(crate) mod moved;
 pub(crate) mod observation;
 pub(crate) mod owners;
+pub(crate) mod pair;
 pub(crate) mod peers;
 pub(crate) mod publish;
 pub(crate) mod repaired;

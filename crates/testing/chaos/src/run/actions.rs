@@ -282,8 +282,14 @@ impl Run<'_> {
             _ => None,
         });
         let (names, gate, has_plugin) = (self.renames.names, self.cluster.gate, self.cluster.has_plugin);
-        let text =
-            Configuration { edits: edits.collect(), names, gate, has_plugin }.text(self.cluster.workload)?;
+        let text = Configuration {
+            edits: edits.collect(),
+            names,
+            gate,
+            has_plugin,
+            without_quorum: self.cluster.without_quorum,
+        }
+        .text(self.cluster.workload)?;
         Ok(self
             .cluster
             .consumers

@@ -6,11 +6,13 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::Run;
+use super::without_quorum::ArbitratedAddress;
 use crate::condition::{Condition, Process};
 use crate::error::{Context as _, Error};
 use crate::oracle::alarms::ALARM_DEADLINE;
 use crate::oracle::forecast::{self, Observation};
 use crate::oracle::recovery::{self, Episode};
+use crate::oracle::without_quorum::requires_address;
 use crate::oracle::{Violation, writes};
 use crate::status::Loss;
 use crate::topology::{CLIENT_HOST, HostId, MEMBERS};
@@ -65,6 +67,24 @@ impl Run<'_> {
             let is_reported =
                 run.statuses_polled > run.last_action + EFFECT_DELAY && run.alarms.is_outage_reported();
             Ok(is_reported || now > start.max(detectable_from) + ALARM_DEADLINE * 2)
+        })
+    }
+
+    /// Waits until the address of the group without quorum is served, if the conditions in force require that.
+    pub(super) fn await_arbitrated_address(&mut self) -> Result<(), Error> {
+        let began = self.timeline.now();
+        self.wait_until(|run| {
+            let in_force: Vec<_> = run.active.values().chain(&run.pending_undo).copied().collect();
+            let is_served = run.arbitrated.as_ref().is_none_or(ArbitratedAddress::is_served);
+            if is_served || !requires_address(run.cluster.topology.nodes(), &in_force) {
+                return Ok(true);
+            }
+            run.episode.check_deadline(
+                began,
+                run.timeline.now(),
+                "the group without quorum is down although a node is left",
+            )?;
+            Ok(false)
         })
     }
 

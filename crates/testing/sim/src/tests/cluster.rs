@@ -18,7 +18,7 @@
 //! `fencing` adds fence devices, and a group that can be taken over only after fencing. `migration` adds a
 //! live-migrated guest.
 //! `keepalives` carries leases in datagrams, except in the seeds with nftables gates, which mostly use protocol 2.
-//! `reservations` adds a disk whose reservation is a fence.
+//! `reservations` adds a disk whose reservation is a fence. `without_quorum` arbitrates one group.
 //!
 //! `cases` runs the seeds. `mutations` injects known bugs, one at a time, and expects the oracle to detect each.
 //!
@@ -50,5 +50,6 @@ mod reservations;
 mod specification;
 mod swarm;
 mod watchdog;
+mod without_quorum;
 mod world;
 mod writers;

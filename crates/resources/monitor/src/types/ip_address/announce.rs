@@ -8,10 +8,10 @@
 //! announcing the former one would cut off the clients.
 
 use super::conflict::ConflictTracker;
-use super::frames::{self, Mac};
 use super::probe::{self, ConflictingHost};
 use super::rtnetlink::RouteSocket;
-use super::wire::FrameSender;
+use neighbours::frames::{self, Mac};
+use neighbours::wire::FrameSender;
 use netlink::route::Link;
 use rustix::io::Errno;
 use std::io;

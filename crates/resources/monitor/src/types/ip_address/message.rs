@@ -1,43 +1,17 @@
 //! The rtnetlink requests that add and remove a virtual IP, and the notifications that affect it.
 
 use model::address::Network;
+pub(super) use neighbours::interfaces::InterfaceAddress;
 use netlink::route::{
-    Address, IFA_ADDRESS, IFA_BROADCAST, IFA_CACHEINFO, IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE,
-    IFA_FLAGS, IFA_LOCAL, IFA_RT_PRIORITY, INFINITY_LIFE_TIME, RTM_DELADDR, RTM_DELLINK, RTM_NEWADDR,
-    RTM_NEWLINK, address_family, encode_lifetimes,
+    IFA_ADDRESS, IFA_BROADCAST, IFA_CACHEINFO, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, IFA_FLAGS, IFA_LOCAL,
+    IFA_RT_PRIORITY, INFINITY_LIFE_TIME, RTM_DELADDR, RTM_DELLINK, RTM_NEWADDR, RTM_NEWLINK, address_family,
+    encode_lifetimes,
 };
 use netlink::{Message, NLM_F_CREATE, NLM_F_EXCL, Reply};
 use std::net::IpAddr;
 
 const RT_SCOPE_UNIVERSE: u8 = 0;
 const RT_SCOPE_HOST: u8 = 254;
-
-/// An address on an interface.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct InterfaceAddress {
-    pub(super) index: u32,
-    pub(super) network: Network,
-    /// Whether the address is used only for incoming connections (IPv6).
-    pub(super) is_deprecated: bool,
-    /// The remaining valid lifetime, after which the kernel removes the address; `None` if it is permanent.
-    pub(super) valid_secs: Option<u32>,
-    /// The metric of a routed address.
-    pub(super) metric: Option<u32>,
-}
-
-impl InterfaceAddress {
-    /// Parses an `RTM_NEWADDR` or `RTM_DELADDR` message.
-    pub(super) fn parse(reply: &Reply) -> Option<Self> {
-        let address = Address::parse(reply)?;
-        Some(Self {
-            index: address.index,
-            network: Network { address: address.ip, prefix_bits: address.prefix_len },
-            is_deprecated: address.flags & IFA_F_DEPRECATED != 0,
-            valid_secs: Some(address.valid_secs).filter(|secs| *secs != INFINITY_LIFE_TIME),
-            metric: address.metric,
-        })
-    }
-}
 
 /// A change that the kernel reports.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,8 @@
 //! two seconds, does not identify the other host, and would treat a member that is about to lose the address as a
 //! conflict.
 
-use super::frames::{self, Mac};
-use super::wire::{ConflictListener, FrameSender};
+use neighbours::frames::{self, Mac};
+use neighbours::wire::{ConflictListener, FrameSender};
 use netlink::route::Link;
 use std::io;
 use std::net::IpAddr;

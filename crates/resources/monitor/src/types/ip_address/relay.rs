@@ -6,9 +6,9 @@
 //! That is done only for ports that were already listening when the address was added. A service that starts after its
 //! address would refuse a request that a retransmission gets through.
 
-use super::frames::{self, Mac};
 use super::rtnetlink::RouteSocket;
-use super::wire::FrameSender;
+use neighbours::frames::{self, Mac};
+use neighbours::wire::FrameSender;
 use netlink::route::Link;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::collections::{BTreeSet, VecDeque};

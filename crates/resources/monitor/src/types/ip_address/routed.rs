@@ -9,7 +9,6 @@
 //!
 //! The metric of the address is authoritative: health checks restore the route from it.
 
-use super::interfaces::format_cidr;
 use super::message::InterfaceAddress;
 use super::rtnetlink::RouteSocket;
 use super::{failed, routes};
@@ -18,6 +17,7 @@ use crate::types::params;
 use model::Generation;
 use model::address::Network;
 use model::desired::{Route, RouteKind};
+use neighbours::interfaces::format_cidr;
 use resource_api::{Failure, Instance, Outcome};
 
 /// The kernel routing table from which BIRD learns the routes.

@@ -5,7 +5,7 @@
 
 use super::rtnetlink::RouteSocket;
 use model::desired::{Route, RouteKind};
-use netlink::route::{Link, address_family};
+use netlink::route::{Link, RTA_DST, RTA_GATEWAY, RTA_OIF, RTM_GETROUTE, address_family};
 use netlink::{Message, NLM_F_CREATE};
 use rustix::io::Errno;
 use std::io;
@@ -14,11 +14,7 @@ use std::time::{Duration, Instant};
 
 const RTM_NEWROUTE: u16 = 24;
 const RTM_DELROUTE: u16 = 25;
-const RTM_GETROUTE: u16 = 26;
-const RTA_DST: u16 = 1;
 const RTA_IIF: u16 = 3;
-const RTA_OIF: u16 = 4;
-const RTA_GATEWAY: u16 = 5;
 const RTA_PRIORITY: u16 = 6;
 const RTA_PREFSRC: u16 = 7;
 const RTA_TABLE: u16 = 15;

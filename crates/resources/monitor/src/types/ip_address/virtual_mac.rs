@@ -6,6 +6,7 @@
 
 use super::rtnetlink::RouteSocket;
 use model::desired::VirtualMac;
+use neighbours::interfaces::VIRTUAL_MAC_PREFIX;
 use netlink::route::{Link, RTM_DELLINK, RTM_NEWLINK};
 use netlink::{AttributeList, Message, NLM_F_CREATE, NLM_F_EXCL};
 use nonpoison::Mutex;
@@ -24,8 +25,6 @@ const IFLA_MACVLAN_MODE: u16 = 1;
 /// In private mode, a former owner would discard the broadcasts of the new one as its own.
 const MACVLAN_MODE_BRIDGE: u32 = 4;
 const IFF_UP: u32 = 1;
-
-const NAME_PREFIX: &str = "sfmac";
 
 /// The kernel parameters of the interface: protocol, name and value.
 const SETTINGS: [(&str, &str, &str); 5] = [
@@ -50,12 +49,7 @@ pub(super) fn lock() -> MutexGuard<'static, ()> {
 pub(super) fn interface_name(mac: VirtualMac, parent: &Link) -> String {
     let bytes = mac.0.into_iter().chain(parent.index.to_be_bytes());
     let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    format!("{NAME_PREFIX}{hash:08x}")
-}
-
-/// Whether this module created the interface.
-pub(super) fn is_managed(link: &Link) -> bool {
-    link.name.strip_prefix(NAME_PREFIX).is_some_and(|hash| hash.len() == 8)
+    format!("{VIRTUAL_MAC_PREFIX}{hash:08x}")
 }
 
 /// Creates the interface unless it exists, and brings it up.

@@ -6,7 +6,9 @@ use crate::tests::cluster::leading::LeaderState;
 use crate::tests::cluster::mutations::Mutation;
 use crate::tests::cluster::net::{Message, NETWORKS};
 use crate::tests::cluster::specification::{id, index};
+use crate::tests::cluster::without_quorum::LinkEvent;
 use crate::tests::cluster::world::{Event, World};
+use execution::arbitrated::Coordinator;
 use execution::member::{self, ORDER_REVISION_TIMEOUT, OutgoingReport, Reporter};
 use execution::takeover_wait::settings_of;
 use execution::{Effect, Order, ReportAck, Runner};
@@ -67,6 +69,7 @@ pub(crate) struct Daemon {
     held: (Revision, BTreeMap<GroupName, Generation>),
     pub(crate) voter: Voter,
     pub(crate) runner: Runner,
+    pub(crate) coordinator: Coordinator,
     /// The time until which this incarnation feeds the watchdog, and whether it has fed it at all.
     pub(crate) fed_until: Moment,
     pub(crate) has_fed: bool,
@@ -138,6 +141,7 @@ impl Daemon {
             held: Default::default(),
             voter: Voter::new(now),
             runner: Runner::new(id(node), incarnation_id(1), world.lease_settings(&timers), now),
+            coordinator: Coordinator::new(id(node), incarnation_id(1), now),
             fed_until: Moment::default(),
             has_fed: false,
             next_scan: now,
@@ -178,6 +182,7 @@ impl World {
         let settings = self.lease_settings(&self.daemons[node].timers);
         let daemon = &mut self.daemons[node];
         daemon.runner = Runner::new(id(node), incarnation_id(incarnation), settings, now);
+        daemon.coordinator = Coordinator::new(id(node), incarnation_id(incarnation << 16), now);
         daemon.runner.load_start_notes(self.machines[node].start_notes.clone());
         daemon.last_tick = now;
         self.start_monitor(node);
@@ -225,6 +230,7 @@ impl World {
         self.send_pending_writes(node);
         self.execute_due_orders(node);
         self.send_report(node);
+        self.arbitrate(node);
         self.check_reachability(node);
         self.drive_fencing(node);
         self.poll_leader(node);
@@ -461,6 +467,7 @@ impl World {
         let (state, entry_term) = self.applied_state(node);
         let daemon = &mut self.daemons[node];
         (daemon.state, daemon.entry_term) = (state.clone(), entry_term);
+        daemon.coordinator.follow_database(&state);
         if state.revision >= daemon.held.0 {
             daemon.held = (state.revision, state.held_instances(id(node)));
         }
@@ -530,7 +537,9 @@ impl World {
         let response = self.with_runner(node, |runner| runner.execute_order(clock, &order));
         self.log(node, || format!("order {order:?}: {response:?}"));
         let report = response.ok()?;
-        if !self.swarm.is_enabled {
+        let is_arbitrated =
+            self.link.is_some() && order.group.as_str() == "web" && ordered == Generation::ARBITRATED;
+        if !self.swarm.is_enabled && !is_arbitrated {
             self.oracle.check_order(self.now_us, ordered, held, stops);
         }
         Some((incarnation_id(self.daemons[node].incarnation), report))
@@ -583,6 +592,7 @@ impl World {
                 self.daemons[node].keepalives.requesters.remove(&request.node);
                 self.on_lease_request(node, request);
             }
+            Message::Advertisement(it) => self.link_event(node, LinkEvent::Advertisement(it)),
             Message::Grant(grant) => self.on_grant(node, &grant),
             Message::Report { report, number } => self.on_report(node, from, report, number),
             Message::ReportAck { sequel: ack, number } => self.on_report_ack(node, ack, number),

@@ -5,6 +5,7 @@ use crate::tests::cluster::daemon::Daemon;
 use crate::tests::cluster::machine::DISK_LATENCY_US;
 use crate::tests::cluster::net::Protocol;
 use crate::tests::cluster::specification::{STALL_MAX, configure_command};
+use crate::tests::cluster::without_quorum::{Link, WEB};
 use crate::tests::cluster::world::{Event, Scope, World};
 use model::desired::ClusterSpec;
 use model::stored::{Command, GroupChange, NodeIntent};
@@ -104,6 +105,9 @@ impl World {
         }
         if self.san.is_some() && self.rng.per_mille(500) {
             return self.stall_disk_holder();
+        }
+        if self.link == Some(Link::Faulty) && self.rng.per_mille(250) {
+            self.edit_configuration();
         }
         let node = self.random_node();
         let faults = self.mutation.faults();
@@ -311,6 +315,9 @@ impl World {
     /// Applies a cluster configuration that lacks one group or one resource, or is complete again.
     fn edit_configuration(&mut self) {
         let mut spec = ClusterSpec::clone(&self.spec);
+        if self.link == Some(Link::Faulty) && self.rng.per_mille(600) {
+            spec.groups[WEB].policy.without_quorum = model::desired::WithoutQuorum::Stop;
+        }
         let group = self.rng.index(spec.groups.len());
         match self.rng.within(0, 3) {
             0 => drop(spec.groups.remove(group)),

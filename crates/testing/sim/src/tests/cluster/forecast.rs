@@ -184,6 +184,10 @@ fn compare(
             let is_uncertain = has_broken_link && loss.reason.contains("loses quorum");
             ("down", is_uncertain || timeline.last() == Some(&None))
         }
+        // The forecast states that the outcome depends on the winner of the election. The group must run in either case.
+        Some(loss) if loss.reason.ends_with("can reach the next leader") => {
+            ("conditional", has_broken_link && timeline.last() != Some(&None))
+        }
         Some(loss) => {
             let deadline = (loss.after_ms.unwrap_or(0) * 1_000 + ELECTION_AND_START_US) / POLL_US;
             let expected = loss.successor.clone().or(before.map(node_name));
@@ -258,6 +262,15 @@ fn forecast_matches_outcome_in_all_seeds() {
     let is_full_run = seeds(SEEDS).count() as u64 >= SEEDS;
     for kind in ["unaffected", "down"].into_iter().chain(is_full_run.then_some("takeover")) {
         assert!(kinds.contains_key(kind), "no forecast of the kind `{kind}`: {kinds:?}");
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn forecast_names_an_owner_or_a_successor_that_may_not_reach_the_next_leader() {
+    for seed in [8_500_103, 8_500_359, 8_600_151, 8_600_183] {
+        let results = run(seed, World::make_permanent_change, |_, _| {});
+        assert!(results.contains(&Ok("conditional")) && results.iter().all(Result::is_ok), "{results:?}");
     }
 }
 

@@ -58,6 +58,7 @@ impl Cluster {
             guest: None,
             reserved_disk: None,
             quiet: true,
+            link: None,
         };
         let (world, wakeups) = World::begin(seed, kind, mutation).await;
         let mut cluster = Self { world, wakeups, nodes: [0; 3] };

@@ -18,6 +18,7 @@ pub(crate) enum Message {
     Heartbeat(Heartbeat),
     /// A datagram with an authenticated keepalive.
     Keepalive(Vec<u8>),
+    Advertisement(arbitration::Advertisement),
     LeaseRequest(LeaseRequest),
     Grant(LeaseGrant),
     Report {

@@ -62,6 +62,10 @@ pub(crate) struct Oracle {
     /// Whether each node's kernel has gates. Without a gate, a resource is effective for as long as it runs.
     has_gate: Vec<bool>,
     writers: Writers,
+    /// Whether the link of `web` can be partitioned.
+    pub(crate) has_faulty_link: bool,
+    /// Whether `web` has `without_quorum` in the newest database state, or its removal is not in effect yet.
+    is_web_arbitrated: bool,
     pub(crate) violations: Vec<String>,
     /// The number of times that a group became effective on a different node.
     pub(crate) moves: usize,
@@ -92,6 +96,8 @@ impl Oracle {
             resources: all.collect(),
             has_gate,
             writers: Writers::default(),
+            has_faulty_link: false,
+            is_web_arbitrated: false,
             violations: Vec::new(),
             moves: 0,
             operations: 0,
@@ -176,6 +182,7 @@ impl Oracle {
             .flat_map(|entry| entry.nodes.iter().enumerate());
         if let Some((other, _)) =
             others.into_iter().find(|(other, state)| *other != node && state.until_us > at_us)
+            && !(group == super::without_quorum::WEB && self.has_faulty_link && self.is_web_arbitrated)
         {
             self.violations.push(format!("S1: at {at_us} us: group {group} is on nodes {node} and {other}"));
         }
@@ -217,6 +224,10 @@ impl Oracle {
     pub(crate) fn check_state(&mut self, state: &ClusterState) {
         let revision = state.revision.0;
         let is_newest = self.ownership_hashes.keys().next_back().is_none_or(|newest| *newest < revision);
+        if is_newest {
+            self.is_web_arbitrated =
+                !state.withdrawals.is_empty() || state.spec.groups_without_quorum().next().is_some();
+        }
         let mut hash = 0xcbf2_9ce4_8422_2325;
         for (group, record) in &state.groups {
             let mut held = 0;

@@ -133,8 +133,9 @@ pub(crate) fn cluster_record(number: u8) -> ClusterRecord {
 /// Returns the commands that form the cluster, join all nodes, report their capabilities and apply the configuration.
 pub(crate) fn setup_commands(spec: ClusterSpec, capabilities: &[NodeCapabilities]) -> Vec<Command> {
     let cluster = cluster_record(7);
-    // Live migration needs an upgraded cluster.
-    let is_upgraded = spec.groups.iter().any(|group| group.migratable_resource().is_some());
+    // Live migration and `without_quorum` need an upgraded cluster.
+    let is_upgraded =
+        spec.groups.iter().any(|group| group.migratable_resource().is_some() || group.runs_without_quorum());
     let protocol = ProtocolRange { min: if is_upgraded { PROTOCOL.max } else { PROTOCOL.min }, ..PROTOCOL };
     let new_node = |node: usize| NewNode {
         name: format!("n{}", node + 1).parse().unwrap(),

@@ -15,6 +15,7 @@ use crate::tests::cluster::oracle::Oracle;
 use crate::tests::cluster::reservations::{self, DiskEvent, DiskResource, San};
 use crate::tests::cluster::specification;
 use crate::tests::cluster::swarm::{Swarm, SwarmEvent};
+use crate::tests::cluster::without_quorum::{Link, LinkEvent, WEB};
 use execution::Effect;
 use futures::StreamExt as _;
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
@@ -83,6 +84,7 @@ pub(crate) enum Event {
     Fence(FenceEvent),
     Disk(DiskEvent),
     Swarm(SwarmEvent),
+    Link(LinkEvent),
 }
 
 /// The component that must be running for an event to be delivered.
@@ -122,6 +124,7 @@ pub(crate) struct World {
     pub(crate) guest: Option<Guest>,
     pub(crate) hypervisors: Hypervisors,
     pub(crate) swarm: Swarm,
+    pub(crate) link: Option<Link>,
     /// The maximum time until a killed daemon is restarted.
     pub(crate) restart_delay_max_us: u64,
     /// Whether the gates use nftables.
@@ -206,6 +209,8 @@ pub(crate) struct Parameters {
     pub(crate) fence_devices: Option<FenceDevices>,
     pub(crate) guest: Option<Guest>,
     pub(crate) reserved_disk: Option<DiskResource>,
+    /// The link of the group `web`, if that runs without quorum.
+    pub(crate) link: Option<Link>,
     pub(crate) quiet: bool,
 }
 
@@ -238,6 +243,9 @@ impl Parameters {
             specification::spec(self.profile, self.assumes_stall_max || self.has_watchdog, self.nftables)
         };
         spec.groups.extend(self.guest.map(|_| migration::guest_group()));
+        if self.link.is_some() {
+            spec.groups[WEB].policy.without_quorum = model::desired::WithoutQuorum::Run;
+        }
         spec
     }
 
@@ -261,6 +269,7 @@ impl Parameters {
             fence_devices: None,
             guest: None,
             reserved_disk: None,
+            link: None,
             quiet: false,
         }
     }
@@ -427,7 +436,8 @@ impl World {
         let disk_rng = crate::rng::SharedRng::new(seed);
         let mut machines: Vec<Machine> =
             (0..nodes).map(|node| Machine::new(&mut rng, &disk_rng, node, &spec)).collect();
-        let oracle = equip(&mut machines, Equipment::generate(&mut rng, &kind), &spec);
+        let mut oracle = equip(&mut machines, Equipment::generate(&mut rng, &kind), &spec);
+        oracle.has_faulty_link = kind.link == Some(Link::Faulty);
         let mut world = Self {
             mutation,
             rng,
@@ -447,6 +457,7 @@ impl World {
             hypervisors: Hypervisors::default(),
             san: kind.reserved_disk.map(|behavior| San::new(behavior, nodes)),
             swarm: Swarm::default(),
+            link: kind.link,
             restart_delay_max_us: 2_500_000,
             link_alarms: 0,
             nftables,
@@ -556,6 +567,7 @@ impl World {
             Event::Fence(event) => self.fence_event(node, event),
             Event::Disk(event) => self.disk_event(node, event),
             Event::Swarm(event) => self.swarm_event(node, event),
+            Event::Link(event) => self.link_event(node, event),
         }
     }
 
@@ -602,5 +614,6 @@ fn event_code(event: &Event) -> u64 {
         Event::Fence(_) => 15,
         Event::Disk(_) => 20,
         Event::Swarm(_) => 21,
+        Event::Link(_) => 22,
     }
 }

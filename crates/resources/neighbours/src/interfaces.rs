@@ -1,39 +1,89 @@
 //! Chooses the interface for an address.
 
-use super::message::InterfaceAddress;
 use model::address::Network;
-use netlink::route::Link;
+use netlink::Reply;
+use netlink::route::{Address, IFA_F_DEPRECATED, INFINITY_LIFE_TIME, Link};
 use std::net::IpAddr;
+
+/// The name of the interface of a virtual MAC consists of this prefix and a hash.
+pub const VIRTUAL_MAC_PREFIX: &str = "sfmac";
+
+/// The reason why an address has no usable interface.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InterfaceError {
+    #[error("interface `{requested}` does not exist on this node (available: {available})")]
+    Missing { requested: String, available: String },
+    #[error(
+        "cannot choose an interface for {0} because every interface has a link-local network; set `interface`"
+    )]
+    LinkLocal(IpAddr),
+    #[error("no interface has an address in {} (found: {existing}); set `interface`", format_cidr(.network))]
+    NoNetwork { network: Network, existing: String },
+    #[error("{0} is down; bring it up with `ip link set {0} up`")]
+    Down(String),
+    #[error("{0} has no carrier; check the cable, switch or bond")]
+    NoCarrier(String),
+}
+
+/// An address on an interface.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InterfaceAddress {
+    pub index: u32,
+    pub network: Network,
+    /// Whether the address is used only for incoming connections (IPv6).
+    pub is_deprecated: bool,
+    /// The remaining valid lifetime, after which the kernel removes the address; `None` if it is permanent.
+    pub valid_secs: Option<u32>,
+    /// The metric of a routed address.
+    pub metric: Option<u32>,
+}
+
+impl InterfaceAddress {
+    /// Parses an `RTM_NEWADDR` or `RTM_DELADDR` message.
+    pub fn parse(reply: &Reply) -> Option<Self> {
+        let address = Address::parse(reply)?;
+        Some(Self {
+            index: address.index,
+            network: Network { address: address.ip, prefix_bits: address.prefix_len },
+            is_deprecated: address.flags & IFA_F_DEPRECATED != 0,
+            valid_secs: Some(address.valid_secs).filter(|secs| *secs != INFINITY_LIFE_TIME),
+            metric: address.metric,
+        })
+    }
+}
+
+/// Whether the resource monitor has created the interface for a virtual MAC.
+pub fn is_virtual_mac_interface(link: &Link) -> bool {
+    link.name.strip_prefix(VIRTUAL_MAC_PREFIX).is_some_and(|hash| hash.len() == 8)
+}
 
 /// Returns the interface named `wanted`, or else one with an address in the same network. Prefers the longest prefix,
 /// then an operational interface, then the lowest index. The error lists the existing interfaces or addresses.
-pub(super) fn select_interface<'l>(
+pub fn select_interface<'l>(
     network: &Network,
     requested: Option<&str>,
     links: &'l [Link],
     addresses: &[InterfaceAddress],
-) -> Result<&'l Link, String> {
+) -> Result<&'l Link, InterfaceError> {
     if let Some(requested) = requested {
         return links.iter().find(|link| link.has_name(requested)).ok_or_else(|| {
             let all = |link: &'l Link| std::iter::once(&link.name).chain(&link.alternatives);
             let names: Vec<_> = links.iter().flat_map(all).map(String::as_str).collect();
-            format!("interface `{requested}` does not exist on this node (available: {})", names.join(", "))
+            InterfaceError::Missing { requested: requested.to_owned(), available: names.join(", ") }
         });
     }
     if let IpAddr::V6(own) = network.address
         && own.is_unicast_link_local()
     {
-        let why = "every interface has a link-local network; set `interface`";
-        return Err(format!("cannot choose an interface for {} because {why}", network.address));
+        return Err(InterfaceError::LinkLocal(network.address));
     }
     let candidates = addresses.iter().filter(|assigned| {
         // Ignore the virtual IP itself: it may be a leftover on the wrong interface.
         assigned.network.address != network.address && contains(&assigned.network, network.address)
     });
     let candidates = candidates.filter_map(|assigned| {
-        let link = links
-            .iter()
-            .find(|link| link.index == assigned.index && !super::virtual_mac::is_managed(link))?;
+        let link =
+            links.iter().find(|link| link.index == assigned.index && !is_virtual_mac_interface(link))?;
         Some((
             assigned.network.prefix_bits,
             check_operational(link).is_ok(),
@@ -50,16 +100,13 @@ pub(super) fn select_interface<'l>(
         let existing: Vec<_> = existing.collect();
         let existing = if existing.is_empty() { "none".to_owned() } else { existing.join(", ") };
         let network = Network { address: network_address(network), prefix_bits: network.prefix_bits };
-        format!(
-            "no interface has an address in {} (found: {existing}); set `interface`",
-            format_cidr(&network)
-        )
+        InterfaceError::NoNetwork { network, existing }
     })
 }
 
 /// Whether the node has its own address in the network of `clustered`, on the same interface. IPv6 virtual IPs are
 /// marked as deprecated and do not count.
-pub(super) fn has_own_address(clustered: &InterfaceAddress, addresses: &[InterfaceAddress]) -> bool {
+pub fn has_own_address(clustered: &InterfaceAddress, addresses: &[InterfaceAddress]) -> bool {
     addresses.iter().any(|assigned| {
         assigned.index == clustered.index
             && assigned.network.address != clustered.network.address
@@ -70,15 +117,15 @@ pub(super) fn has_own_address(clustered: &InterfaceAddress, addresses: &[Interfa
 }
 
 /// Checks that the interface is up and has a carrier.
-pub(super) fn check_operational(link: &Link) -> Result<(), String> {
+pub fn check_operational(link: &Link) -> Result<(), InterfaceError> {
     match (link.is_up, link.has_carrier) {
         (true, true) => Ok(()),
-        (false, _) => Err(format!("{0} is down; bring it up with `ip link set {0} up`", link.name)),
-        (true, false) => Err(format!("{} has no carrier; check the cable, switch or bond", link.name)),
+        (false, _) => Err(InterfaceError::Down(link.name.clone())),
+        (true, false) => Err(InterfaceError::NoCarrier(link.name.clone())),
     }
 }
 
-pub(super) fn format_cidr(network: &Network) -> String {
+pub fn format_cidr(network: &Network) -> String {
     format!("{}/{}", network.address, network.prefix_bits)
 }
 
@@ -145,6 +192,7 @@ mod tests {
         }
         select_interface(&address.parse().unwrap(), requested, &links, &addresses)
             .map(|link| link.name.clone())
+            .map_err(|error| error.to_string())
     }
 
     #[test]

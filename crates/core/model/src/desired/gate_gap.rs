@@ -4,9 +4,9 @@
 //! starts on the resource's behalf, such as a Docker container or a login session, because that process is in another cgroup.
 //! With `exclusive = "gate"`, the administrator declares that there is no such process.
 
-use model::catalogue::{Confinement, ProgramName};
-use model::desired::{ResourceSpec, Value, Volume, programs_of_command};
-use model::stored::GateHole;
+use crate::catalogue::{Confinement, ProgramName};
+use crate::desired::{ResourceSpec, Value, Volume, programs_of_command};
+use crate::stored::GateHole;
 use std::fmt;
 
 /// Whether the resource's agent calls `su`, and each node confirms that the server is in the resource's cgroup. It is
@@ -46,12 +46,12 @@ pub enum GateGap {
 
 impl GateGap {
     /// Whether the node has seen the gap, so that `exclusive = "gate"` cannot overrule it.
-    pub(super) fn is_observed(&self) -> bool {
+    pub fn is_observed(&self) -> bool {
         matches!(self, Self::Unit | Self::Socket | Self::Hole(_))
     }
 
     /// Whether an instance that the cluster starts would have this observed gap too.
-    pub(super) fn outlasts_restart(&self) -> bool {
+    pub fn outlasts_restart(&self) -> bool {
         !matches!(self, Self::Unit | Self::Hole(GateHole::Adopted))
     }
 }
@@ -100,7 +100,7 @@ pub fn gate_gap(spec: &ResourceSpec) -> Option<GateGap> {
 
 /// Whether an OCF agent is known or declared to act only through its own processes.
 pub fn is_confined_agent(spec: &ResourceSpec) -> bool {
-    spec.exclusive == model::desired::Exclusive::Gate || gap_of_type(spec).is_none()
+    spec.exclusive == crate::desired::Exclusive::Gate || gap_of_type(spec).is_none()
 }
 
 fn gap_of_type(spec: &ResourceSpec) -> Option<GateGap> {

@@ -3,75 +3,102 @@
 //! A packet socket is bound to a link-layer address. `getifaddrs` returns one for each interface, which avoids
 //! constructing it with `unsafe`.
 
-use super::frames::{self, Mac};
+use crate::frames::{self, Mac};
 use netlink::route::Link;
 use nix::sys::socket::sockopt::BindToDevice;
 use nix::sys::socket::{SockaddrStorage, setsockopt};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, eth, ipproto};
 use std::io;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use tokio::net::unix::pipe::Receiver;
 
 /// Sends frames over one interface.
-pub(super) struct FrameSender(OwnedFd);
+pub struct FrameSender(OwnedFd);
 
 impl FrameSender {
-    pub(super) fn open(link: &Link) -> io::Result<Self> {
+    pub fn open(link: &Link) -> io::Result<Self> {
         // A packet socket without a protocol receives nothing.
         Ok(Self(open_packet_socket(link, None)?))
     }
 
-    pub(super) fn send(&self, frame: &[u8]) -> io::Result<()> {
+    pub fn send(&self, frame: &[u8]) -> io::Result<()> {
         rustix::net::send(&self.0, frame, SendFlags::empty())?;
         Ok(())
     }
 }
 
+/// The packets that a [`Listener`] receives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Traffic {
+    /// Whole frames.
+    Arp,
+    /// Messages without an IP header. A packet socket would receive all IPv6 traffic of the interface.
+    Icmpv6,
+    /// The frames of [`frames::build_broadcast`].
+    Broadcasts,
+}
+
+impl Traffic {
+    /// The protocol that resolves the address.
+    pub fn resolution_of(address: IpAddr) -> Self {
+        if address.is_ipv4() { Self::Arp } else { Self::Icmpv6 }
+    }
+}
+
+/// Receives one kind of packets on one interface. The socket is wrapped as a pipe, which lets tokio poll any file
+/// descriptor without `unsafe`.
+pub struct Listener(Receiver);
+
+impl Listener {
+    pub fn open(link: &Link, traffic: Traffic) -> io::Result<Self> {
+        let broadcasts = NonZeroU32::new(frames::BROADCAST_ETHERTYPE.to_be().into()).map(Protocol::from_raw);
+        let socket = match traffic {
+            Traffic::Arp => open_packet_socket(link, Some(eth::ARP))?,
+            Traffic::Icmpv6 => open_icmpv6_socket(link)?,
+            Traffic::Broadcasts => open_packet_socket(link, broadcasts)?,
+        };
+        // Discard packets that arrived before the socket was bound: they may be from another interface.
+        while rustix::net::recv(&socket, &mut [0; 1][..], RecvFlags::empty()).is_ok() {}
+        Receiver::from_owned_fd_unchecked(socket).map(Self)
+    }
+
+    /// Waits for the next packet, which is truncated to the buffer.
+    pub async fn receive<'b>(&self, buffer: &'b mut [u8]) -> io::Result<&'b [u8]> {
+        loop {
+            self.0.readable().await?;
+            match self.0.try_read(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                result => return result.map(|length| &buffer[..length]),
+            }
+        }
+    }
+}
+
 /// Receives the packets in which other hosts claim an address on one interface.
-pub(super) struct ConflictListener {
-    /// Wrapped as a pipe, which lets tokio poll any file descriptor without `unsafe`.
-    socket: Receiver,
+pub struct ConflictListener {
+    listener: Listener,
     address: IpAddr,
 }
 
 impl ConflictListener {
-    pub(super) fn open(link: &Link, address: IpAddr) -> io::Result<Self> {
-        let socket = match address {
-            IpAddr::V4(_) => open_packet_socket(link, Some(eth::ARP))?,
-            // A packet socket would receive all IPv6 traffic of the interface.
-            IpAddr::V6(_) => open_icmpv6_socket(link)?,
-        };
-        // Discard packets that arrived before the socket was bound: they may be from another interface.
-        while rustix::net::recv(&socket, &mut [0; 1][..], RecvFlags::empty()).is_ok() {}
-        Ok(Self { socket: Receiver::from_owned_fd_unchecked(socket)?, address })
+    pub fn open(link: &Link, address: IpAddr) -> io::Result<Self> {
+        Ok(Self { listener: Listener::open(link, Traffic::resolution_of(address))?, address })
     }
 
     /// Waits for the next claim, and returns its MAC address if it contains one.
-    pub(super) async fn next_claim(&self) -> io::Result<Option<Mac>> {
+    pub async fn next_claim(&self) -> io::Result<Option<Mac>> {
+        let mut buffer = [0; 256];
         loop {
-            self.socket.readable().await?;
-            let Some(bytes) = self.try_recv()? else { continue };
+            let packet = self.listener.receive(&mut buffer).await?;
             let claim = match self.address {
-                IpAddr::V4(address) => frames::arp_claim(&bytes, address).map(Some),
-                IpAddr::V6(address) => frames::neighbour_claim(&bytes, address),
+                IpAddr::V4(address) => frames::arp_claim(packet, address).map(Some),
+                IpAddr::V6(address) => frames::neighbour_claim(packet, address),
             };
             if let Some(mac) = claim {
                 return Ok(mac);
             }
-        }
-    }
-
-    /// Reads one packet without blocking. Returns `None` if there is none.
-    fn try_recv(&self) -> io::Result<Option<Vec<u8>>> {
-        let mut buffer = vec![0; 256];
-        match self.socket.try_read(&mut buffer) {
-            Ok(count) => {
-                buffer.truncate(count);
-                Ok(Some(buffer))
-            }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
-            Err(error) => Err(error),
         }
     }
 }

@@ -1,0 +1,414 @@
+//! The role of this node for one group, and the rules of its transitions.
+
+use crate::answers::{Answers, Purpose};
+use crate::gateways::Gateways;
+use crate::peers::{Peer, Peers};
+use crate::{Doubt, GroupKey, Mac, Neighbour, Priority, Stance, Timing};
+use model::{Moment, NodeId, Revision};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// The time for which an owner announces its addresses after another node may have announced them.
+const ANNOUNCEMENT_PERIOD: Duration = Duration::from_secs(1);
+
+/// The placement of a group on this node, by the leader or by the node itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Intent {
+    /// The group is closed, and is not to run here.
+    Abstain,
+    /// The group is closed, and is not to run anywhere.
+    Halt,
+    /// The group is closed, and is to run here.
+    Acquire(Priority),
+    /// The group is open under a lease.
+    Keep,
+}
+
+/// The state of a group's resources on this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Activity {
+    Stopped,
+    /// A resource may be running.
+    Active,
+    /// The group serves clients.
+    Serving,
+}
+
+/// A virtual IP, on the link on which this node would run it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct LinkAddress {
+    pub address: Neighbour,
+    /// The default gateway on that link, unless it is an address of the cluster.
+    pub gateway: Option<Neighbour>,
+    pub virtual_mac: Option<Mac>,
+}
+
+/// The connection of this node to the links of a group's addresses.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Attachment {
+    /// The interfaces have not been read yet.
+    Unknown,
+    /// An interface is missing or down, for this reason.
+    Down(String),
+    /// Empty if the group has no on-link address.
+    Up(Vec<LinkAddress>),
+}
+
+/// The input for one group.
+#[derive(Debug, Clone)]
+pub struct GroupInput<'i> {
+    pub key: GroupKey,
+    pub intent: Intent,
+    pub activity: Activity,
+    /// The other nodes that may run the group according to the local database; `None` for a clone.
+    pub rivals: Option<&'i BTreeSet<NodeId>>,
+    pub attachment: &'i Attachment,
+}
+
+impl GroupInput<'_> {
+    pub(crate) fn addresses(&self) -> &[LinkAddress] {
+        match self.attachment {
+            Attachment::Up(addresses) => addresses,
+            Attachment::Unknown | Attachment::Down(_) => &[],
+        }
+    }
+
+    /// The first address on each interface. The addresses of a group move together.
+    fn probed_addresses(&self) -> impl Iterator<Item = &LinkAddress> {
+        let mut interfaces = BTreeSet::new();
+        self.addresses().iter().filter(move |it| interfaces.insert(it.address.interface))
+    }
+}
+
+/// A lasting reason why this node cannot become the owner.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Obstacle {
+    LinkDown(String),
+    /// This gateway has fallen silent together with a peer.
+    CutOff(IpAddr),
+    /// A host that is or may be a member answers for the address, and sends no advertisements.
+    AddressInUse(IpAddr, Mac),
+}
+
+/// The result of a step for one group.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Verdict {
+    /// The expiry time of this node's lease. Without one, the gates of the group must be closed.
+    pub lease: Option<Moment>,
+    /// Another node that owns the group.
+    pub other_owner: Option<(NodeId, Activity)>,
+    /// A node with a newer database has advertised that the group is offline or removed.
+    pub is_halted: bool,
+    pub obstacle: Option<Obstacle>,
+    pub doubt: Option<(IpAddr, Doubt)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Role {
+    Standby,
+    /// The priority is constant. Another priority needs another ballot.
+    Candidate {
+        since: Moment,
+        priority: Priority,
+    },
+    /// `until` is extended only before it has passed.
+    Owner {
+        since: Moment,
+        until: Moment,
+    },
+    /// The resources may still run. Their gates are closed by `until`, so a stop that hangs delays no takeover beyond it.
+    Releasing {
+        until: Moment,
+    },
+}
+
+/// The state that all groups share, during a step.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'c> {
+    pub(crate) now: Moment,
+    pub(crate) timing: Timing,
+    pub(crate) me: NodeId,
+    pub(crate) revision: Revision,
+    /// The time of the latest advertisement of an earlier step.
+    pub(crate) advertised_at: Moment,
+    /// The ballot of that advertisement.
+    pub(crate) ballot: u32,
+    pub(crate) peers: &'c Peers,
+    pub(crate) gateways: &'c Gateways,
+    pub(crate) input: &'c GroupInput<'c>,
+}
+
+impl<'c> Context<'c> {
+    /// The nodes that have advertised the group. The local database need not know them.
+    fn advertising_rivals(self) -> impl Iterator<Item = (&'c Peer, Stance)> {
+        let peers = self.peers.iter().filter(move |_| self.input.rivals.is_some());
+        peers.filter_map(move |peer| Some((peer, peer.stance(self.input.key)?)))
+    }
+
+    /// All rivals, with `None` for one that has not advertised the group.
+    fn rivals(self) -> impl Iterator<Item = Option<(&'c Peer, Stance)>> {
+        let is_missing =
+            move |node: &&NodeId| self.peers.get(**node).and_then(|it| it.stance(self.input.key)).is_none();
+        let missing = self.input.rivals.into_iter().flatten().filter(is_missing);
+        self.advertising_rivals().map(Some).chain(missing.map(|_| None))
+    }
+
+    fn is_recent(self, time: Moment, period: Duration) -> bool {
+        self.now.since(time) < period
+    }
+
+    /// For each gateway, the last time at which this node was not cut off.
+    pub(crate) fn list_contacts(self) -> impl Iterator<Item = (Neighbour, Moment)> {
+        self.input.addresses().iter().filter_map(|it| it.gateway).filter_map(move |gateway| {
+            let heard = self.rivals().map(|rival| rival.map(|(peer, _)| peer.heard_at));
+            Some((gateway, heard.map(|at| self.gateways.last_contact(self.now, gateway, at)).min()?))
+        })
+    }
+
+    /// The gateway that shows this node to be cut off for at least `period`.
+    fn find_lost_gateway(self, period: Duration) -> Option<IpAddr> {
+        self.list_contacts().find(|(_, at)| !self.is_recent(*at, period)).map(|(gateway, _)| gateway.ip)
+    }
+
+    fn lease_expiry(self) -> Moment {
+        self.list_contacts().map(|(_, at)| at).fold(self.advertised_at, Moment::min).plus(self.timing.lease)
+    }
+
+    /// The owner with the lowest ID whose advertisements arrive.
+    fn find_advertised_owner(self) -> Option<(&'c Peer, Stance)> {
+        self.advertising_rivals()
+            .find(|(peer, it)| it.is_owner() && self.is_recent(peer.heard_at, self.timing.lease))
+    }
+}
+
+/// A recent answer for an address from a host that is or may be a member, and whose advertisements are missing.
+#[derive(Clone, Copy)]
+struct Sighting {
+    ip: IpAddr,
+    mac: Mac,
+    node: Option<NodeId>,
+    at: Moment,
+    /// It arrived after the lease of a stalled owner would have expired.
+    outlasts_lease: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Group {
+    pub(crate) role: Role,
+    /// Since this time, the node has run without a stall and its links have been up.
+    listening_since: Moment,
+    pub(crate) answers: BTreeMap<Neighbour, Answers>,
+    /// The last time at which another node had, or may have had, the addresses during this ownership.
+    contested_at: Option<Moment>,
+}
+
+impl Group {
+    /// A previous daemon may have left the group running.
+    pub(crate) fn new(now: Moment, timing: Timing) -> Self {
+        let role = Role::Releasing { until: now.plus(timing.takeover_wait()) };
+        Self { role, listening_since: now, answers: BTreeMap::new(), contested_at: None }
+    }
+
+    /// Discards what this node has concluded from silence, and the acknowledgements of its candidacy.
+    pub(crate) fn restart_listening(&mut self, now: Moment) {
+        self.listening_since = now;
+        if matches!(self.role, Role::Candidate { .. }) {
+            self.role = Role::Standby;
+        }
+    }
+
+    pub(crate) fn advance(&mut self, context: Context<'_>) -> Verdict {
+        let Context { now, input, .. } = context;
+        if !matches!(input.attachment, Attachment::Up(_))
+            || context.find_lost_gateway(context.timing.lease).is_some()
+        {
+            self.restart_listening(now);
+        }
+        self.role = self.next_role(context);
+        self.advance_proofs(context);
+        let (since, lease) = match self.role {
+            Role::Owner { since, until } => (since, Some(until)),
+            _ => (Moment::default(), None),
+        };
+        debug_assert!(lease.is_none_or(|until| until > now), "an owner has a valid lease");
+        let other_owner = self.find_other_owner(context, since);
+        let returns = context.advertising_rivals().map(|(peer, _)| peer.returned_at);
+        let contests = returns.chain(self.contested_at).chain(other_owner.map(|_| now));
+        self.contested_at = lease.and(contests.max()).filter(|at| *at > since);
+        let is_halting = |peer: &Peer| {
+            peer.latest.revision > context.revision && peer.stance(input.key) == Some(Stance::Halted)
+        };
+        Verdict {
+            lease,
+            other_owner,
+            is_halted: context.peers.iter().max_by_key(|peer| peer.latest.revision).is_some_and(is_halting),
+            obstacle: self.find_obstacle(context).filter(|_| lease.is_none()),
+            doubt: self.answers.iter().find_map(|(address, it)| Some((address.ip, it.current_doubt()?))),
+        }
+    }
+
+    fn next_role(&self, context: Context<'_>) -> Role {
+        let Context { now, timing, input, .. } = context;
+        let is_stopping = |until| now < until && input.activity != Activity::Stopped;
+        match (self.role, input.intent) {
+            (Role::Owner { .. }, Intent::Abstain | Intent::Halt) => Role::Standby,
+            (Role::Owner { since, until }, _) => self.renew_or_release(context, since, until),
+            // The group already ran under the leader's lease when its arbitration began.
+            (_, Intent::Keep) => self.renew_or_release(context, now, now.plus(timing.lease)),
+            (Role::Candidate { since, priority }, Intent::Acquire(wanted)) if priority == wanted => {
+                match self.may_acquire(context, since, priority) {
+                    true => Role::Owner { since: now, until: context.lease_expiry() },
+                    false => self.role,
+                }
+            }
+            // A node that cannot win must not make the others defer to it.
+            (_, Intent::Acquire(priority)) if self.listening_since < now => {
+                Role::Candidate { since: now, priority }
+            }
+            (Role::Releasing { until }, _) if is_stopping(until) => self.role,
+            _ => Role::Standby,
+        }
+    }
+
+    /// Of two owners, the one with the lower node ID stays. The rule is fixed, so that they never both yield.
+    fn renew_or_release(&self, context: Context<'_>, since: Moment, until: Moment) -> Role {
+        let has_expired = until <= context.now;
+        let must_yield = self.find_other_owner(context, since).is_some_and(|(other, _)| other < context.me);
+        match has_expired || must_yield {
+            true => Role::Releasing { until: context.now.plus(context.timing.lease) },
+            false => Role::Owner { since, until: until.max(context.lease_expiry()) },
+        }
+    }
+
+    fn may_acquire(&self, context: Context<'_>, since: Moment, priority: Priority) -> bool {
+        let Context { now, timing, me, .. } = context;
+        let has_accepted = |(peer, stance): (&Peer, Stance)| {
+            let defers = match stance {
+                Stance::Standby | Stance::Halted => true,
+                Stance::Candidate(theirs) => (theirs, Reverse(peer.latest.node)) < (priority, Reverse(me)),
+                Stance::Owner | Stance::Serving | Stance::Releasing => false,
+            };
+            let has_acknowledged = peer.latest.acknowledged.get(&me) == Some(&context.ballot);
+            let cannot_hear = peer.heard_at.since(since) >= timing.takeover_wait();
+            defers && (has_acknowledged || cannot_hear) && now < peer.silent_from
+        };
+        let is_silent =
+            |rival: Option<(&Peer, Stance)>| now >= self.silent_from(context, rival.map(|(peer, _)| peer));
+        let is_probed =
+            |it: &LinkAddress| self.answers.get(&it.address).is_some_and(|it| it.is_probed(now, timing));
+
+        let is_unopposed = context.rivals().all(|rival| is_silent(rival) || rival.is_some_and(has_accepted));
+        let hears_all = !context.rivals().any(is_silent);
+        let are_addresses_free =
+            context.input.probed_addresses().all(is_probed) && self.list_sightings(context).is_empty();
+        let is_connected = context.lease_expiry() > now.plus(timing.lease / 2);
+        is_unopposed && (hears_all || are_addresses_free) && is_connected
+    }
+
+    /// The time from which the silence of a rival shows that it has no lease, or is cut off.
+    fn silent_from(&self, context: Context<'_>, rival: Option<&Peer>) -> Moment {
+        let listened = self.listening_since.plus(context.timing.takeover_wait());
+        rival.map_or(listened, |peer| listened.max(peer.silent_from))
+    }
+
+    fn list_sightings(&self, context: Context<'_>) -> Vec<Sighting> {
+        let Context { now, timing, input, .. } = context;
+        let silences = context.rivals().map(|rival| self.silent_from(context, rival.map(|(peer, _)| peer)));
+        let Some(latest_silence) = silences.filter(|from| *from <= now).max() else { return Vec::new() };
+        let has_unknown_rival = context.rivals().any(|rival| rival.is_none());
+        let identify = |address: &LinkAddress, (mac, at): (Mac, Moment)| {
+            let peer = context.peers.find_by_mac(mac);
+            let may_be_silent_member = match peer {
+                Some(peer) => now >= peer.silent_from || peer.stance(input.key).is_none(),
+                None => has_unknown_rival || address.virtual_mac == Some(mac),
+            };
+            // The answers are then the only sign of a live owner, and a few lost ones must not cause a takeover.
+            let outlasts_lease = at >= latest_silence;
+            let validity = if outlasts_lease { timing.takeover_wait() } else { timing.probe_timeout() };
+            let node = peer.map(|peer| peer.latest.node);
+            (may_be_silent_member && context.is_recent(at, validity)).then_some(Sighting {
+                ip: address.address.ip,
+                mac,
+                node,
+                at,
+                outlasts_lease,
+            })
+        };
+        let probed = input.probed_addresses().filter_map(|it| Some((it, self.answers.get(&it.address)?)));
+        probed
+            .flat_map(|(it, answers)| answers.list_credible().filter_map(|answer| identify(it, answer)))
+            .collect()
+    }
+
+    /// The node with the lowest ID that is known to have owned the group at or after `since`.
+    fn find_other_owner(&self, context: Context<'_>, since: Moment) -> Option<(NodeId, Activity)> {
+        let advertised = context.find_advertised_owner().filter(|(peer, _)| peer.heard_at >= since);
+        let advertised = advertised.map(|(peer, stance)| {
+            (peer.latest.node, if stance == Stance::Serving { Activity::Serving } else { Activity::Active })
+        });
+        let sightings =
+            self.list_sightings(context).into_iter().filter(|it| it.outlasts_lease && it.at >= since);
+        let answering = sightings.filter_map(|it| Some((it.node?, Activity::Active)));
+        advertised.into_iter().chain(answering).min_by_key(|(node, _)| *node)
+    }
+
+    fn find_obstacle(&self, context: Context<'_>) -> Option<Obstacle> {
+        if let Attachment::Down(reason) = context.input.attachment {
+            return Some(Obstacle::LinkDown(reason.clone()));
+        }
+        let sighting = self.list_sightings(context).into_iter().find(|it| it.outlasts_lease);
+        let in_use = sighting.filter(|_| context.find_advertised_owner().is_none());
+        let cut_off = context.find_lost_gateway(context.timing.lease).map(Obstacle::CutOff);
+        cut_off.or(in_use.map(|it| Obstacle::AddressInUse(it.ip, it.mac)))
+    }
+
+    fn advance_proofs(&mut self, context: Context<'_>) {
+        let Context { now, input, .. } = context;
+        let is_current = |peer: &Peer| context.is_recent(peer.heard_at, context.timing.response_timeout());
+        let owner = context.find_advertised_owner().filter(|(peer, stance)| {
+            *stance == Stance::Serving && is_current(peer) && self.listening_since < now
+        });
+        self.answers.retain(|address, _| input.probed_addresses().any(|it| it.address == *address));
+        for it in input.probed_addresses() {
+            let answers = self.answers.entry(it.address).or_default();
+            answers.advance_proof(now, context.me, owner.map(|(peer, _)| peer), it.virtual_mac);
+        }
+    }
+
+    /// The addresses to probe now.
+    pub(crate) fn take_due_probes(&mut self, context: Context<'_>) -> Vec<Neighbour> {
+        let Context { now, timing, .. } = context;
+        let is_heard =
+            |(peer, _): (&Peer, Stance)| context.is_recent(peer.heard_at, timing.response_timeout());
+        let hears_all = context.rivals().all(|rival| rival.is_some_and(is_heard));
+        let purpose = match (self.role, hears_all) {
+            (Role::Owner { .. }, true) => None,
+            (Role::Owner { .. }, false) => Some(Purpose::Conflict),
+            (_, true) => context.find_advertised_owner().map(|_| Purpose::Proof),
+            (_, false) => (context.input.intent != Intent::Halt).then_some(Purpose::Takeover),
+        };
+        let due = self
+            .answers
+            .iter_mut()
+            .filter_map(|(address, it)| it.take_due_probe(now, timing, purpose).then_some(*address));
+        due.collect()
+    }
+
+    /// Whether the neighbours may have another node's MAC address for the addresses of this owner.
+    pub(crate) fn must_announce(&self, now: Moment) -> bool {
+        self.contested_at.is_some_and(|at| now.since(at) <= ANNOUNCEMENT_PERIOD)
+    }
+
+    pub(crate) fn stance(&self, input: &GroupInput<'_>) -> Stance {
+        match self.role {
+            Role::Standby if input.intent == Intent::Halt => Stance::Halted,
+            Role::Standby => Stance::Standby,
+            Role::Candidate { priority, .. } => Stance::Candidate(priority),
+            Role::Owner { .. } if input.activity == Activity::Serving => Stance::Serving,
+            Role::Owner { .. } => Stance::Owner,
+            Role::Releasing { .. } => Stance::Releasing,
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The rules about the gateway, the probes and conflicts. Node 1 is the first owner.
+
+use super::link::{ADDRESS, GATEWAY, LEASE_TICKS, Link, ROUTER_MAC, mac_of};
+use crate::{Doubt, Intent, Obstacle};
+
+const TAKEOVER_TICKS: u32 = LEASE_TICKS + 4;
+
+fn assert_takeover(link: &mut Link) {
+    link.cut_power(1);
+    assert_eq!(link.run(TAKEOVER_TICKS), [vec![], vec![0]]);
+}
+
+#[test]
+fn reboot_of_the_router_stops_nothing_and_prevents_no_later_takeover() {
+    let mut link = Link { is_router_up: false, ..Link::settled(2) };
+    assert_eq!(link.run(50), [[1]]);
+    assert_takeover(&mut link);
+    for is_router_up in [false, true, false] {
+        link.is_router_up = is_router_up;
+        assert_eq!(link.run(50), [[0]], "the peer has been down for longer");
+    }
+}
+
+#[test]
+fn node_that_loses_gateway_and_peer_together_stays_down_until_one_returns() {
+    let mut link = Link { is_router_up: false, ..Link::settled(2) };
+    link.cut_power(1);
+    assert_eq!(link.run(1_000), [[0; 0]]);
+    assert_eq!(link.nodes[0].verdict.obstacle, Some(Obstacle::CutOff(GATEWAY.ip)));
+    link.is_router_up = true;
+    assert_eq!(link.run(TAKEOVER_TICKS), [vec![], vec![0]]);
+}
+
+#[test]
+fn node_that_boots_alone_waits_for_its_link_and_at_most_a_minute_for_the_gateway() {
+    let mut link = Link::new(2);
+    assert_takeover(&mut link.clone());
+    link.cut_power(1);
+    link.nodes[0].has_carrier = false;
+    assert_eq!(link.run(1_000), [[0; 0]]);
+    (link.nodes[0].has_carrier, link.is_router_up) = (true, false);
+    assert_eq!(link.run(590), [[0; 0]]);
+    assert_eq!(link.run(30), [vec![], vec![0]]);
+}
+
+#[test]
+fn one_of_two_owners_yields_and_the_other_announces_even_without_advertisements() {
+    for muted_until in [0, u32::MAX] {
+        let mut link = Link { gateway: None, ..Link::settled(2) };
+        link.nodes[0].isolated_until = link.tick + 31;
+        assert_eq!(link.run(30), [vec![1], vec![0, 1]]);
+        link.nodes.iter_mut().for_each(|node| node.muted_until = muted_until);
+        assert_eq!(link.run(4), [vec![0, 1], vec![0]]);
+        let yielded_at = link.tick;
+        assert_eq!(link.run(50), [[0]]);
+        assert!((Some(yielded_at)..Some(yielded_at + 30)).contains(&link.nodes[0].announced_at));
+    }
+}
+
+#[test]
+fn falsified_answers_are_reported_and_prevent_no_takeover() {
+    for (proxy, delivers_probes, doubt) in [
+        (None, true, None),
+        (None, false, Some(Doubt::NoAnswer)),
+        (Some(ROUTER_MAC), true, Some(Doubt::OtherHost(ROUTER_MAC))),
+        (Some(mac_of(1)), false, Some(Doubt::Proxy)),
+    ] {
+        let mut link = Link { proxy, delivers_probes, ..Link::settled(2) };
+        assert_eq!(link.run(110), [[1]]);
+        assert_eq!(link.nodes[0].verdict.doubt, doubt.map(|doubt| (ADDRESS.ip, doubt)));
+        assert_takeover(&mut link.clone());
+        (link.proxy, link.delivers_probes) = (None, true);
+        link.run(110);
+        assert_eq!(link.nodes[0].verdict.doubt, None);
+    }
+}
+
+#[test]
+fn any_answer_blocks_a_node_that_has_never_heard_its_peer() {
+    let mut link = Link { proxy: Some(ROUTER_MAC), ..Link::new(2) };
+    link.cut_power(1);
+    assert_eq!(link.run(100), [[0; 0]]);
+    assert_eq!(link.nodes[0].verdict.obstacle, Some(Obstacle::AddressInUse(ADDRESS.ip, ROUTER_MAC)));
+}
+
+#[test]
+fn only_a_newer_database_halts_the_group() {
+    for (revision, is_halted) in [(0, false), (1, false), (2, true)] {
+        let mut link = Link::settled(2);
+        (link.nodes[0].intent, link.nodes[0].revision) = (Intent::Halt, revision);
+        link.run(2);
+        assert_eq!(link.nodes[1].verdict.is_halted, is_halted);
+    }
+}

@@ -1,0 +1,133 @@
+//! Firewalls, partitions, gateways and hosts that falsify the answers for the address.
+
+use super::{
+    FILE, block_cluster_traffic, find_service_pid, start_pair, wait_for_alarm, wait_for_lease_expiry,
+    wait_until_protected,
+};
+use crate::e2e::cluster::{Node, eventually};
+use crate::e2e::failover::{assert_owners, online_on, wait_until_group_on};
+use api::{History, PeriodKind};
+use lab::{Network, Traffic};
+
+fn read_history(node: Node<'_>) -> History {
+    serde_json::from_str(&node.ok("history web --json")).unwrap()
+}
+
+/// Drops the advertisements that arrive on the link, as a network does that forwards only IP and ARP.
+fn drop_advertisements(node: Node<'_>) {
+    node.sh(
+        "nft 'add table netdev t; add chain netdev t c { type filter hook ingress device eth0 priority 0; }; \
+             add rule netdev t c ether type 0x88b5 drop'",
+    );
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn blocked_cluster_traffic_raises_an_alarm_and_interrupts_nothing() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, _] = cluster.all();
+    let referee = start_pair(&cluster, FILE, n2);
+    let (pid, incidents) = (find_service_pid(n2), read_history(n2).incident_count);
+    let (one, two) = (n1.host(), n2.host());
+    for traffic in [Traffic::between(one, two), Traffic::one_way(one, two), Traffic::one_way(two, one)] {
+        block_cluster_traffic(&cluster, &traffic);
+        wait_for_lease_expiry(n2);
+        n1.until("the leader has given n2 up", |status| status.groups[1].reason.contains("advertisements"));
+        for node in [n1, n2] {
+            node.until("an alarm", |status| !status.alarms.is_empty());
+            assert_eq!(online_on(node, "web").as_deref(), Some("n2"));
+        }
+        cluster.lab().heal().unwrap();
+        wait_until_protected(n1, n2);
+    }
+    assert_eq!((find_service_pid(n2), read_history(n2).incident_count), (pid, incidents));
+    assert_owners(referee, &[2]);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn answers_alone_keep_the_standby_from_an_ipv4_and_an_ipv6_address() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, _] = cluster.all();
+    let six = format!(
+        "[[group]]\nname = 'six'\nwithout_quorum = 'run'\n[[group.resource]]\nname = 'ip'\ntype = 'ip-address'\naddress = '{}/64'\n",
+        Network::First.ipv6(200)
+    );
+    let referee = start_pair(&cluster, &format!("{FILE}{six}"), n1);
+    n1.ok("group move six --to n1");
+    [n1, n2].into_iter().for_each(drop_advertisements);
+    block_cluster_traffic(&cluster, &Traffic::between(n1.host(), n2.host()));
+    eventually("n2 to find both addresses in use", || {
+        n2.events_with_id(events::GroupBlockedWithoutQuorum::ENTRY.id).len() == 2
+    });
+    assert_eq!(n2.events_with_id(events::GroupRunsWithoutQuorum::ENTRY.id), []);
+    n1.host().kill().unwrap();
+    ["web", "six"].into_iter().for_each(|group| wait_until_group_on(n2, group, "n2"));
+    assert_owners(referee, &[1, 2]);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn side_without_the_gateway_gives_up_the_address_even_with_quorum() {
+    let cluster = formed!(2 of 4);
+    let [n1, n2, _, router] = cluster.all();
+    for node in [n1, n2] {
+        node.sh("ip route replace default via 10.99.0.4");
+    }
+    let referee = start_pair(&cluster, FILE, n1);
+    for (owner, other) in [(n1, n2), (n2, n1)] {
+        // The referee still reaches both sides.
+        cluster.lab().split(&[owner.host()], &[other.host(), router.host()]).unwrap();
+        wait_until_group_on(other, "web", other.name());
+        assert!(
+            owner.wait_for_event(events::GroupBlockedWithoutQuorum::ENTRY).text.contains("gateway 10.99.0.4")
+        );
+        cluster.lab().heal().unwrap();
+        wait_until_protected(n1, other);
+    }
+    assert_owners(referee, &[1, 2, 1]);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn partition_without_a_gateway_has_two_owners_until_it_heals_and_is_recorded() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, client] = cluster.all();
+    let referee = start_pair(&cluster, FILE, n1);
+    // A pair of firewalls is its own gateway.
+    n2.sh("ip route replace default via 10.99.0.200");
+    let pid = find_service_pid(n1);
+    cluster.cut_between(n1, n2);
+    wait_until_group_on(n2, "web", "n2");
+    eventually("a second of two owners", || referee.since(Default::default()).multiple_owners().len() > 200);
+    drop(referee.end());
+    client.sh(&format!(
+        "ip neighbour replace 10.99.0.200 dev eth0 lladdr {} nud stale",
+        n2.sh("cat /sys/class/net/eth0/address").trim()
+    ));
+    cluster.lab().heal().unwrap();
+    assert!(n2.wait_for_event(events::GroupHadTwoOwners::ENTRY).text.contains("stays on n1"));
+    wait_until_protected(n2, n1);
+    assert_eq!(find_service_pid(n1), pid);
+    let mac = n1.sh("cat /sys/class/net/eth0/address");
+    eventually("the announcement", || client.sh("ip neighbour show 10.99.0.200").contains(mac.trim()));
+    for node in [n1, n2] {
+        eventually("the history to have the period", || {
+            let timeline = read_history(node).groups.remove(0).timeline;
+            let changes: Vec<_> = timeline.iter().map(|it| (it.kind, it.node.as_deref())).collect();
+            changes.ends_with(&[(PeriodKind::TwoOwners, Some("n2")), (PeriodKind::Online, Some("n1"))])
+        });
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn proxy_arp_raises_an_alarm_and_does_not_prevent_the_takeover() {
+    let cluster = formed!(2 of 4);
+    let [n1, n2, _, router] = cluster.all();
+    drop(start_pair(&cluster, FILE, n1).end());
+    router.sh("cd /proc/sys/net/ipv4; echo 1 | tee ip_forward conf/eth0/proxy_arp; ip route add 10.99.0.200 dev eth1");
+    wait_for_alarm(n1, events::OwnerUndetectable::ENTRY, router.sh("cat /sys/class/net/eth0/address").trim());
+    n1.host().kill().unwrap();
+    wait_until_group_on(n2, "web", "n2");
+}
