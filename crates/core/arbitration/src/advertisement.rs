@@ -98,11 +98,13 @@ pub struct Advertisement {
     /// The MAC addresses with which the node answers probes.
     pub macs: Vec<Mac>,
     pub groups: BTreeMap<GroupKey, Stance>,
+    /// Those of `groups` that have a gateway, and whose gateways all answer the node.
+    pub connected: BTreeSet<GroupKey>,
 }
 
 impl Advertisement {
     /// The maximum length of a sealed advertisement in bytes, with all lists full.
-    pub const LEN_MAX: usize = 10 << 10;
+    pub const LEN_MAX: usize = 11 << 10;
 
     /// Whether a datagram claims to be an advertisement.
     pub fn has_magic(datagram: &[u8]) -> bool {
@@ -121,6 +123,7 @@ impl Advertisement {
         write_list(&mut body, self.probed_by.iter(), |node| node.0.to_be_bytes().to_vec());
         write_list(&mut body, self.macs.iter(), |mac| mac.to_vec());
         write_list(&mut body, self.groups.iter(), |(key, stance)| [&key.0[..], &stance.encode()].concat());
+        write_list(&mut body, self.groups.keys(), |key| vec![self.connected.contains(key).into()]);
         let length = u16::try_from(body.len()).unwrap_or(u16::MAX).to_be_bytes();
         [&MAGIC[..], compute_tag(key, &body).as_bytes(), &length, &body].concat()
     }
@@ -135,7 +138,7 @@ impl Advertisement {
     }
 
     fn decode(reader: &mut Reader<'_>) -> Option<Self> {
-        Some(Self {
+        let decoded = Self {
             node: NodeId(reader.read_u64()?),
             sequence: reader.read_u64()?,
             revision: Revision(reader.read_u64()?),
@@ -146,7 +149,12 @@ impl Advertisement {
             probed_by: reader.read_list(|it| it.read_u64().map(NodeId))?,
             macs: reader.read_list(Reader::read_bytes)?,
             groups: reader.read_list(|it| Some((GroupKey(it.read_bytes()?), Stance::decode(it)?)))?,
-        })
+            connected: BTreeSet::new(),
+        };
+        let flags: Vec<[u8; 1]> = reader.read_list(Reader::read_bytes)?;
+        let connected =
+            decoded.groups.keys().zip(flags).filter_map(|(key, flag)| (flag == [1]).then_some(*key));
+        Some(Self { connected: connected.collect(), ..decoded })
     }
 }
 

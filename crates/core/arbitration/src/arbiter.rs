@@ -46,6 +46,7 @@ impl Arbiter {
             probed_by: [].into(),
             macs: Vec::new(),
             groups: BTreeMap::new(),
+            connected: [].into(),
         };
         let (peers, gateways, groups) = Default::default();
         Self { timing, advertisement, advertised_at: Moment::default(), peers, gateways, groups }
@@ -91,11 +92,6 @@ impl Arbiter {
         }
     }
 
-    /// The arrival of the latest advertisement of each other node.
-    pub fn list_arrivals(&self) -> impl Iterator<Item = (NodeId, Moment)> {
-        self.peers.iter().map(|peer| (peer.latest.node, peer.heard_at))
-    }
-
     /// Advances all groups, and returns one verdict for each input. `revision` is that of the local database.
     pub fn step(
         &mut self,
@@ -114,6 +110,7 @@ impl Arbiter {
             acknowledged: self.peers.list_ballots(),
             probed_by: self.peers.list_probing_nodes(now),
             groups: BTreeMap::new(),
+            connected: [].into(),
             ..self.advertisement.clone()
         };
         let mut output = Transmissions::default();
@@ -155,11 +152,13 @@ impl Arbiter {
             next.ballot = next.ballot.wrapping_add(1);
         }
         next.groups.insert(input.key, group.stance(input));
+        next.connected.extend(group.uplink.is_connected().then_some(input.key));
         output.probes.extend(group.take_due_probes(context));
         if group.must_announce(now) && input.activity != Activity::Stopped {
             output.announcements.extend(input.addresses());
         }
         for (gateway, contact) in context.list_contacts().collect::<Vec<_>>() {
+            let contact = group.uplink.behind_since().map_or(contact, |since| since.min(contact));
             output
                 .probes
                 .extend(self.gateways.take_due_probe(now, timing, gateway, contact).then_some(gateway));

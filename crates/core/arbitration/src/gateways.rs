@@ -1,7 +1,7 @@
 //! Decides from the gateway's answers whether it is this node that is cut off, and not a silent peer.
 //!
 //! The gateway is evidence only if it has fallen silent together with a peer. One that fails earlier or later has a
-//! fault of its own, and stopping a group would help no client.
+//! fault of its own, and stopping a group would help no client. While the peer is heard, `uplink` applies instead.
 
 use crate::{Neighbour, ROUTINE_PROBE_INTERVAL, Timing};
 use model::Moment;
@@ -31,6 +31,10 @@ impl Gateways {
         if let Some(gateway) = self.0.get_mut(&address) {
             gateway.answered_at = Some(now);
         }
+    }
+
+    pub(crate) fn answered_at(&self, address: Neighbour) -> Option<Moment> {
+        self.0.get(&address)?.answered_at
     }
 
     /// The last time at which this node is known not to have been cut off from both the gateway and a peer.

@@ -3,6 +3,7 @@
 use crate::answers::{Answers, Purpose};
 use crate::gateways::Gateways;
 use crate::peers::{Peer, Peers};
+use crate::uplink::{RivalState, Uplink};
 use crate::{Doubt, GroupKey, Mac, Neighbour, Priority, Stance, Timing};
 use model::{Moment, NodeId, Revision};
 use std::cmp::Reverse;
@@ -88,6 +89,8 @@ pub enum Obstacle {
     LinkDown(String),
     /// This gateway has fallen silent together with a peer.
     CutOff(IpAddr),
+    /// This gateway answers a rival, but not this node.
+    GatewayUnreachable(IpAddr),
     /// A host that is or may be a member answers for the address, and sends no advertisements.
     AddressInUse(IpAddr, Mac),
 }
@@ -176,6 +179,15 @@ impl<'c> Context<'c> {
         self.list_contacts().map(|(_, at)| at).fold(self.advertised_at, Moment::min).plus(self.timing.lease)
     }
 
+    fn summarize_rivals(self) -> RivalState {
+        let mut heard =
+            self.advertising_rivals().filter(|(peer, _)| self.is_recent(peer.heard_at, self.timing.lease));
+        RivalState {
+            is_connected: heard.any(|(peer, _)| peer.latest.connected.contains(&self.input.key)),
+            is_owner: self.find_advertised_owner().is_some(),
+        }
+    }
+
     /// The owner with the lowest ID whose advertisements arrive.
     fn find_advertised_owner(self) -> Option<(&'c Peer, Stance)> {
         self.advertising_rivals()
@@ -200,6 +212,7 @@ pub(crate) struct Group {
     /// Since this time, the node has run without a stall and its links have been up.
     listening_since: Moment,
     pub(crate) answers: BTreeMap<Neighbour, Answers>,
+    pub(crate) uplink: Uplink,
     /// The last time at which another node had, or may have had, the addresses during this ownership.
     contested_at: Option<Moment>,
 }
@@ -208,7 +221,13 @@ impl Group {
     /// A previous daemon may have left the group running.
     pub(crate) fn new(now: Moment, timing: Timing) -> Self {
         let role = Role::Releasing { until: now.plus(timing.takeover_wait()) };
-        Self { role, listening_since: now, answers: BTreeMap::new(), contested_at: None }
+        Self {
+            role,
+            listening_since: now,
+            answers: BTreeMap::new(),
+            uplink: Uplink::NoGateway,
+            contested_at: None,
+        }
     }
 
     /// Discards what this node has concluded from silence, and the acknowledgements of its candidacy.
@@ -221,7 +240,10 @@ impl Group {
 
     pub(crate) fn advance(&mut self, context: Context<'_>) -> Verdict {
         let Context { now, input, .. } = context;
+        let routed: Vec<_> = input.addresses().iter().filter_map(|it| it.gateway).collect();
+        self.uplink = self.uplink.advance(now, &routed, context.gateways, context.summarize_rivals());
         if !matches!(input.attachment, Attachment::Up(_))
+            || self.uplink.find_unreachable_gateway(now).is_some()
             || context.find_lost_gateway(context.timing.lease).is_some()
         {
             self.restart_listening(now);
@@ -276,7 +298,8 @@ impl Group {
     fn renew_or_release(&self, context: Context<'_>, since: Moment, until: Moment) -> Role {
         let has_expired = until <= context.now;
         let must_yield = self.find_other_owner(context, since).is_some_and(|(other, _)| other < context.me);
-        match has_expired || must_yield {
+        let has_lost_uplink = self.uplink.find_unreachable_gateway(context.now).is_some();
+        match has_expired || must_yield || has_lost_uplink {
             true => Role::Releasing { until: context.now.plus(context.timing.lease) },
             false => Role::Owner { since, until: until.max(context.lease_expiry()) },
         }
@@ -361,7 +384,8 @@ impl Group {
         let sighting = self.list_sightings(context).into_iter().find(|it| it.outlasts_lease);
         let in_use = sighting.filter(|_| context.find_advertised_owner().is_none());
         let cut_off = context.find_lost_gateway(context.timing.lease).map(Obstacle::CutOff);
-        cut_off.or(in_use.map(|it| Obstacle::AddressInUse(it.ip, it.mac)))
+        let unreachable = self.uplink.find_unreachable_gateway(context.now).map(Obstacle::GatewayUnreachable);
+        cut_off.or(unreachable).or(in_use.map(|it| Obstacle::AddressInUse(it.ip, it.mac)))
     }
 
     fn advance_proofs(&mut self, context: Context<'_>) {

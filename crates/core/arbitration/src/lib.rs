@@ -9,6 +9,7 @@
 //! * `advertisement`: the message and its wire format.
 //! * `peers`: the latest advertisement of each node.
 //! * `answers`: who answers ARP and neighbour solicitation for an address. `gateways`: whether this node is cut off.
+//! * `uplink`: whether a rival reaches a gateway that this node does not.
 //! * `group`: the roles of this node for one group, and their transitions. `arbiter`: all groups.
 //!
 //! # Safety argument
@@ -33,6 +34,7 @@ mod group;
 mod peers;
 #[cfg(test)]
 mod tests;
+mod uplink;
 
 pub use advertisement::{Advertisement, GroupKey, Priority, Stance};
 pub use answers::Doubt;

@@ -230,9 +230,6 @@ pub fn compute_takeover_bound<'s>(
         unit.or_else(|| shared_storage.clone()).or(session_gap(capabilities, id, spec).filter(is_unconfirmed))
     };
     let configured = record.and_then(|_| state.spec.group(group));
-    let former = record.iter().flat_map(|record| &record.former);
-    let former: Vec<&ResourceSpec> =
-        former.filter(|old| !old.stopped_on.contains(&owner)).map(|old| &old.spec).collect();
     let needs_no_quorum = state.spec.group(group).is_some_and(GroupSpec::runs_without_quorum);
     let fencing = || fencing_capabilities(settings, capabilities);
     let wait =
@@ -249,7 +246,7 @@ pub fn compute_takeover_bound<'s>(
             (demand.exclusive, demand.gap) = (Exclusive::None, None);
         }
         // Until it is restarted, a resource may be of an earlier type, which the current type's gate does not cover.
-        for former in former.iter().filter(|former| former.name == need.resource) {
+        for former in list_former_definitions(record, owner, &need.resource) {
             let earlier = Requirement::new(former, former.exclusive, gap);
             if wait(&earlier) > wait(&demand) {
                 (demand, is_outdated) = (earlier, true);
@@ -262,6 +259,16 @@ pub fn compute_takeover_bound<'s>(
         Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
         None => bound,
     }
+}
+
+/// The earlier definitions of a resource that `owner` may still run.
+fn list_former_definitions<'r>(
+    record: Option<&'r model::stored::GroupRecord>,
+    owner: NodeId,
+    name: &'r ResourceName,
+) -> impl Iterator<Item = &'r ResourceSpec> {
+    let former = record.into_iter().flat_map(|record| &record.former);
+    former.filter(move |old| old.spec.name == *name && !old.stopped_on.contains(&owner)).map(|old| &old.spec)
 }
 
 /// The protection mechanisms of a current or former member.

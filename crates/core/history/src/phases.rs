@@ -71,9 +71,10 @@ pub(crate) fn build_phases(
     if let Some((detected, _)) = outage.loss {
         builder.extend_to(PhaseKind::Detection, detected.min(starting));
     }
-    // No group starts without quorum, so a gap belongs to the outages during which it ends. The leader notices the end
-    // at its next check, which may be just after the start.
+    // An ordinary group needs quorum to start, so a gap belongs to the outages during which it ends. The leader notices the
+    // end at its next check, which may be just after the start.
     let latest_end = ms_after(end, crate::spans::SLACK_MS);
+    let gaps = if outage.needs_quorum { gaps } else { &[] };
     for (lost, restored) in gaps.iter().filter(|(_, restored)| (period.start..=latest_end).contains(restored))
     {
         builder.wait_until(outage, starting.min(*lost));

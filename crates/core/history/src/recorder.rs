@@ -77,8 +77,8 @@ pub struct Situation<'s> {
     pub up: &'s BTreeSet<NodeName>,
     /// The nodes that this daemon has seen go down.
     pub silent: &'s BTreeMap<NodeName, Silence>,
-    /// The arrival of each node's latest advertisement for the groups that run without quorum.
-    pub advertised: &'s BTreeMap<NodeName, Timestamp>,
+    /// The last time at which each node advertised that it serves each group without quorum.
+    pub advertised: &'s BTreeMap<(NodeName, GroupName), Timestamp>,
 }
 
 /// The state of the recording on one node.
@@ -225,7 +225,11 @@ impl Recorder {
         if !here.records_losses || here.up.contains(&key.0.node) || self.recorded_losses.contains(&key) {
             return None;
         }
-        let advertised = here.advertised.get(&key.0.node).copied().filter(|_| key.0.is_arbitrated());
+        let advertised = here
+            .advertised
+            .get(&(key.0.node.clone(), group.clone()))
+            .copied()
+            .filter(|_| key.0.is_arbitrated());
         if advertised.is_some_and(|at| here.now.since(at) < here.lease) {
             self.is_waiting = true;
             return None;

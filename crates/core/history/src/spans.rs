@@ -47,6 +47,8 @@ pub(crate) struct End<'o> {
     pub(crate) is_unconfirmed: bool,
     /// The group was meant to stop.
     pub(crate) is_offline: bool,
+    /// A loss of quorum delays the recovery.
+    pub(crate) needs_quorum: bool,
 }
 
 /// Builds the spans of one group from its observations, which must be sorted by time.
@@ -152,14 +154,14 @@ impl<'o> Span<'o> {
         };
         let has_overlapped = |superseded: &Timestamp| {
             self.instance.is_arbitrated()
-                && self.stopped.is_some()
+                && self.stopped.is_some_and(|(_, cause, _)| cause != StopCause::Crash)
                 && end.at > ms_after(*superseded, SLACK_MS)
         };
         let at = self
             .superseded
             .filter(|at| !has_overlapped(at))
             .map_or(end.at, |superseded| end.at.min(superseded));
-        Some(End { at: at.max(ms_after(self.start, 1)), ..end })
+        Some(End { at: at.max(ms_after(self.start, 1)), needs_quorum: !self.instance.is_arbitrated(), ..end })
     }
 
     /// Whether the instance was live-migrated to the next one. A successor that started much later is not the target.
@@ -199,10 +201,18 @@ impl<'o> Span<'o> {
         let silent_from = measured
             .filter(|(lost_at, loss)| at <= ms_after(*lost_at, loss.lease_ms.saturating_add(SLACK_MS)))
             .filter(|(_, loss)| {
-                self.is_loss_confirmed && !(is_expiry && self.was_cluster_without_quorum(at, loss, gaps))
+                let is_confirmed =
+                    self.is_loss_confirmed && !(is_expiry && self.was_cluster_without_quorum(at, loss, gaps));
+                is_confirmed || (is_expiry && self.instance.is_arbitrated())
             })
             .map(|(lost_at, _)| lost_at);
         match (cause, silent_from) {
+            // All arbitrated instances of a node have the same generation, so the crash may be that of a later daemon.
+            (StopCause::Crash, _)
+                if self.instance.is_arbitrated() && self.superseded.is_some_and(|next| next < at) =>
+            {
+                self.end_by_loss(measured.map_or(at, |(lost_at, _)| lost_at))
+            }
             (StopCause::Crash, _) => self.end_by_loss(measured.map_or(at, |(lost_at, _)| lost_at.max(at))),
             (StopCause::LeaseExpiredWhileReachable, Some(_)) => self.end_by_loss(at),
             (StopCause::LeaseExpired, Some(lost_at)) => self.end_by_loss(at.min(lost_at)),
@@ -225,6 +235,6 @@ impl<'o> Span<'o> {
 
 impl<'o> End<'o> {
     pub(crate) fn new(at: Timestamp, cause: IncidentCause, detail: &'o str) -> Self {
-        Self { at, cause, detail, loss: None, is_unconfirmed: false, is_offline: false }
+        Self { at, cause, detail, loss: None, is_unconfirmed: false, is_offline: false, needs_quorum: true }
     }
 }

@@ -274,3 +274,26 @@ fn stored_format_is_stable() {
     let store = store_with([(7, stopped(2, StopCause::LeaseExpired))]);
     assert_eq!(serde_json::to_string(&**store.all_observations().next().unwrap()).unwrap(), line);
 }
+
+#[test]
+fn takeover_without_quorum_begins_with_the_silence_unless_the_owner_kept_serving() {
+    for (stop_ms, cause, downtime_ms) in [
+        (11_200, StopCause::LeaseExpired, 1_500),
+        (20_000, StopCause::Crash, 1_500),
+        (20_000, StopCause::LeaseExpired, 0),
+    ] {
+        let mut facts =
+            [(0, serving(1)), (10_000, lost(1, false)), (11_500, serving(2)), (stop_ms, stopped(1, cause))];
+        for (_, fact) in &mut facts {
+            if let Fact::Serving { instance, .. }
+            | Fact::Stopped { instance, .. }
+            | Fact::Lost(Loss { instance, .. }) = fact
+            {
+                instance.generation = Generation::ARBITRATED;
+            }
+        }
+        let store = store_with(facts);
+        assert_eq!(history_since(&store, 0).groups[0].downtime_ms, downtime_ms, "{cause:?} at {stop_ms}");
+        assert_eq!(changes(&store).contains(&PeriodKind::TwoOwners), downtime_ms == 0);
+    }
+}

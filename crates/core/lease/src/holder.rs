@@ -54,6 +54,8 @@ pub struct LeaseHolder {
     lease_expiry: Option<Moment>,
     /// The expiry time of each arbitrated lease.
     arbitrated: BTreeMap<GroupName, Moment>,
+    /// The groups that have just lost their arbitrated lease, or are closing because of that.
+    formerly_arbitrated: Vec<GroupName>,
     /// The applied revision, and the groups that this node owns at that revision. The revision never decreases.
     owned: Option<(Revision, BTreeMap<GroupName, Generation>)>,
     /// The ownerships that may currently have effects on this node. A group has several only after an adoption, and
@@ -143,6 +145,7 @@ impl LeaseHolder {
             deferred_grants: Vec::new(),
             lease_expiry: None,
             arbitrated: BTreeMap::new(),
+            formerly_arbitrated: Vec::new(),
             owned: None,
             gates: BTreeMap::new(),
             pauses: PauseDetector::default(),
@@ -220,7 +223,15 @@ impl LeaseHolder {
     /// Replaces the arbitrated leases, and returns the groups that no longer have one.
     pub fn replace_arbitrated_leases(&mut self, leases: BTreeMap<GroupName, Moment>) -> Vec<GroupName> {
         let previous = std::mem::replace(&mut self.arbitrated, leases);
-        previous.into_keys().filter(|group| !self.arbitrated.contains_key(group)).collect()
+        let ended: Vec<_> =
+            previous.into_keys().filter(|group| !self.arbitrated.contains_key(group)).collect();
+        let closing = self.formerly_arbitrated.iter().filter(|group| self.is_closing(group));
+        self.formerly_arbitrated = closing.chain(&ended).cloned().collect();
+        ended
+    }
+
+    fn is_closing(&self, group: &GroupName) -> bool {
+        self.gates_of(group).any(|(_, gate)| gate.state == GateState::Closing)
     }
 
     /// Gives the gate of a group with an arbitrated lease another generation, without a change of its deadline.
@@ -349,6 +360,10 @@ impl LeaseHolder {
     /// incarnation may be unknown.
     pub fn deadline(&self, group: &GroupName) -> Option<Moment> {
         let until = self.gates_of(group).map(|(_, gate)| gate.deadline).min()?;
+        // The lease of the node may have expired long before.
+        if self.formerly_arbitrated.contains(group) && self.is_closing(group) {
+            return Some(until);
+        }
         Some(until.min(self.lease_expiry_of(group).unwrap_or_default()))
     }
 

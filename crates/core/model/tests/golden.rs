@@ -220,8 +220,7 @@ fn withdrawal_and_its_command_match_golden_files() {
     let confirm = model::stored::Command::ConfirmWithdrawals { node, as_of };
     assert_eq!(confirm.since_version(), 5);
     check_samples("withdrawal-commands", &[confirm]);
-    let resources = serde_json::from_str(r#"[{"name": "d", "type": "dummy", "exclusive": "gate"}]"#).unwrap();
-    let withdrawal = model::stored::Withdrawal { as_of, nodes: [node].into(), resources };
+    let withdrawal = <model::stored::Withdrawal as samples::Samples>::samples().remove(0);
     let withdrawals = [("web".parse().unwrap(), withdrawal)].into();
     check_samples(
         "cluster-state-with-withdrawals",

@@ -102,6 +102,7 @@ pub(crate) fn describe_remaining_connectivity(view: &View, name: &str) -> String
             [name] => format!("{name} cannot reach any other node"),
             _ => "no node can reach a majority, so all nodes lose quorum and stop their groups".to_owned(),
         },
+        all if others.is_empty() => format!("the only voter continues without {}", all.join(", ")),
         [name] => format!("{name} is cut off from the majority, which continues over network {others}"),
         several => {
             format!(

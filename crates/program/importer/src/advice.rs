@@ -16,7 +16,9 @@ pub fn decompression_step(bytes: &[u8], path: &Path) -> Option<String> {
 pub fn next_step(text: &str, path: &Path) -> String {
     let has_keepalived_keyword =
         ["vrrp_", "virtual_server", "global_defs"].iter().any(|keyword| text.contains(keyword));
-    if has_keepalived_keyword && !text.trim_start().starts_with('<') {
+    if text.trim().is_empty() && path != Path::new("-") {
+        format!("ls -l {}", shell_argument(path))
+    } else if has_keepalived_keyword && !text.trim_start().starts_with('<') {
         format!("keepalived --config-test --use-file {}", shell_argument(path))
     } else if crate::is_pcs_listing(text) {
         "pcs cluster cib > cib.xml; steadfast import cib.xml".to_owned()

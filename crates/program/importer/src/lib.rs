@@ -61,7 +61,8 @@ impl Import {
         let (findings, mut file) = (report.into_findings(), String::new());
         let lost = lost_parts(&findings);
         if !lost.is_empty() {
-            file += "# INCOMPLETE: these resources or mandatory constraints were not imported. The report explains why.\n";
+            file +=
+                "# INCOMPLETE: these parts are missing or do not work as before. The report explains why.\n";
             file.extend(lost.iter().map(|part| draft::commented(&format!("  {part}"))));
         }
         file += &body;

@@ -110,6 +110,7 @@ fn advice_after_a_parse_error_fits_the_format() {
         ("Resources:\n Resource: a (class=ocf provider=heartbeat type=Dummy)\n", "pcs cluster cib"),
         ("vrrp_instance a {", "keepalived --config-test --use-file 'old lb.conf'"),
         ("<cib id='vrrp_ip'>", "cibadmin -Q"),
+        ("\n", "ls -l"),
         ("<cib>", "cibadmin -Q"),
     ] {
         assert!(

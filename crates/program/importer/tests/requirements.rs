@@ -3,8 +3,8 @@
 use crate::{KEEPALIVED, imported, two_nodes};
 use importer::Import;
 
-const GROUPS: &str = "primitive front IPaddr2 params ip=192.0.2.1
-    primitive back IPaddr2 params ip=192.0.2.2
+const GROUPS: &str = "primitive front IPaddr2 params ip=192.0.2.1 cidr_netmask=24
+    primitive back IPaddr2 params ip=192.0.2.2 cidr_netmask=24
     primitive app ocf:vendor:app
     group shop back app";
 

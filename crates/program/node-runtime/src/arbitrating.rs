@@ -117,11 +117,27 @@ pub(crate) fn receive_advertisement(node: &LocalMember, running: &LocalResources
     let Some(keys) = node.heartbeat_keys() else { return };
     let opened = [keys.current].iter().chain(&keys.former).find_map(|key| Advertisement::open(key, sealed));
     let Some(advertisement) = opened else { return };
+    node.liveness
+        .advertisements
+        .lock()
+        .entry(advertisement.node)
+        .or_default()
+        .record(clock::moment(), &advertisement.groups);
     if with_coordinator(running, |it| it.arbiter.on_advertisement(clock::moment(), advertisement))
         == Some(true)
     {
         running.arbitration_due.notify_one();
     }
+}
+
+/// Whether this node runs the group under an arbitrated lease. The database may name another owner.
+pub fn has_arbitrated_lease(running: &LocalResources, runtime_name: &GroupName) -> bool {
+    with_coordinator(running, |it| it.has_lease(runtime_name)) == Some(true)
+}
+
+/// Makes a node without quorum retry a group that has failed on it.
+pub fn clear_local_failures(running: &Arc<LocalResources>, runtime_name: &GroupName) {
+    with_runner(running, |runner| with_coordinator(running, |it| it.clear_failures(runner, runtime_name)));
 }
 
 fn raise_finding(node: &LocalMember, group: GroupName, finding: Finding) {

@@ -112,8 +112,11 @@ impl Forecaster {
 
 /// The database, and this node's view with the conditions that a failover would meet.
 fn gather_inputs(forecaster: &Forecaster) -> Result<(Arc<ClusterState>, View), DatabaseClosed> {
-    let (reports, _) = forecaster.leading.runtime_reports();
+    let (mut reports, _) = forecaster.leading.runtime_reports();
     let state = forecaster.node.state()?;
+    if !forecaster.node.quorum().has && state.spec.groups_without_quorum().next().is_some() {
+        view::add_own_report(&forecaster.planning, &mut reports);
+    }
     let reports = reports.with_configured_names(&state);
     let mut view = view::build_view(&forecaster.planning, &state, &reports);
     view.conditions = gather_conditions(forecaster, &state);

@@ -12,7 +12,7 @@
 //! * [`liveness`], [`reachability`]: nodes that are alive but unreachable. [`reconcile`]: the voters and their records.
 //! * [`tickle`]: resets the clients of a virtual IP after it has moved.
 //! * [`running`]: the resources of this node, its lease gate and its watchdog. [`types`]: resource types.
-//! * `arbitrating`: the groups that run without quorum.
+//! * [`arbitrating`]: the groups that run without quorum.
 //! * [`leases`]: granting and renewing leases. [`heartbeat`]: failure detection. [`engine`]: runs the database.
 //! * [`planning`]: the planner's inputs. [`forecast`], [`drills`]: whether groups survive the loss of a node.
 //! * [`outages`]: the outage history. [`status`]: the status and its alarms.
@@ -22,7 +22,7 @@
 //! Components are managed by the crate `component-manager`. The crate `daemon` connects it to this one, and contains
 //! the API server.
 
-mod arbitrating;
+pub mod arbitrating;
 pub mod config;
 pub mod confirm_down;
 mod disk_watch;

@@ -96,6 +96,21 @@ async fn query_once(
         }
         evidence.silent_at.extend(are_all_silent.then_some(observer));
     }
+    let ages = node
+        .liveness
+        .advertisements
+        .lock()
+        .iter()
+        .map(|(id, it)| (*id, clock::moment().since(it.latest)))
+        .collect();
+    let advertisements = HeartbeatAges { uptime: silence, ages };
+    for target in targets {
+        match advertisements.evaluate(*target, recent, silence) {
+            Liveness::Alive => evidence.sightings.push(Sighting::Advertisements { node: *target }),
+            Liveness::Undecided => evidence.is_undecided = true,
+            Liveness::Silent => {}
+        }
+    }
     evidence
 }
 

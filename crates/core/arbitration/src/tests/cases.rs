@@ -92,3 +92,38 @@ fn only_a_newer_database_halts_the_group() {
         assert_eq!(link.nodes[1].verdict.is_halted, is_halted);
     }
 }
+
+#[test]
+fn owner_releases_the_group_to_a_rival_that_still_reaches_the_gateway() {
+    for (has_route, reaches_router) in [(true, false), (false, true)] {
+        let mut link = Link::settled(2);
+        (link.nodes[1].has_route, link.nodes[1].reaches_router) = (has_route, reaches_router);
+        assert_eq!(link.run(50), [vec![1], vec![], vec![0]]);
+        assert_eq!(link.run(50), [[0]]);
+        assert_eq!(
+            link.nodes[1].verdict.obstacle,
+            has_route.then_some(Obstacle::GatewayUnreachable(GATEWAY.ip))
+        );
+        link.cut_power(0);
+        assert_eq!(
+            link.run(LEASE_TICKS + TAKEOVER_TICKS),
+            [vec![], vec![1]],
+            "the last node serves its own link"
+        );
+    }
+}
+
+#[test]
+fn router_outage_of_any_length_and_phase_moves_nothing() {
+    for (skew, phase) in (0..10).flat_map(|skew| (0..10).map(move |phase| (skew, phase))) {
+        let mut link = Link::settled(2);
+        link.run(skew);
+        link.restart_daemon(0);
+        for down_ticks in [15, 25, 35, 65] {
+            for (is_router_up, ticks) in [(true, 30 + phase), (false, down_ticks)] {
+                link.is_router_up = is_router_up;
+                assert_eq!(link.run(ticks), [[1]], "{skew} {phase} {down_ticks}");
+            }
+        }
+    }
+}

@@ -33,6 +33,8 @@ pub(super) struct Node {
     pub(super) intent: Intent,
     pub(super) revision: u64,
     pub(super) has_carrier: bool,
+    pub(super) has_route: bool,
+    pub(super) reaches_router: bool,
     /// The deadline in the kernel, which answers for the address until then.
     gate: Moment,
     inbox: Vec<(u32, Packet)>,
@@ -79,6 +81,8 @@ impl Link {
             intent: Intent::Acquire(Priority(i32::try_from(node).unwrap())),
             revision: 1,
             has_carrier: true,
+            has_route: true,
+            reaches_router: true,
             gate: Moment::default(),
             inbox: Vec::new(),
             unfinished: None,
@@ -188,7 +192,7 @@ impl Link {
         let attachment = &match node.has_carrier {
             true => Attachment::Up(vec![LinkAddress {
                 address: ADDRESS,
-                gateway: self.gateway,
+                gateway: self.gateway.filter(|_| node.has_route),
                 virtual_mac: None,
             }]),
             false => Attachment::Down("no carrier".to_owned()),
@@ -219,8 +223,10 @@ impl Link {
         let (arrival, is_probe) =
             (tick + u32::from(tick < node.delayed_until), output.probes.contains(&ADDRESS));
         let mut answers = Vec::from_iter(self.proxy.filter(|_| is_probe).map(|mac| (ADDRESS, mac)));
-        answers
-            .extend((self.is_router_up && output.probes.contains(&GATEWAY)).then_some((GATEWAY, ROUTER_MAC)));
+        answers.extend(
+            (self.is_router_up && node.reaches_router && output.probes.contains(&GATEWAY))
+                .then_some((GATEWAY, ROUTER_MAC)),
+        );
         for (other, peer) in
             self.nodes.iter_mut().enumerate().filter(|(it, peer)| *it != index && tick >= peer.isolated_until)
         {

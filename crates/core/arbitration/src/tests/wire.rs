@@ -19,6 +19,7 @@ fn create_advertisement(peers: u64, stances: &[Stance]) -> Advertisement {
         acknowledged: (2..2 + peers).map(|node| (NodeId(node), 6)).collect(),
         probed_by: (2..2 + peers).map(NodeId).collect(),
         macs: vec![[8; 6]; 10],
+        connected: keys.clone().take(2).collect(),
         groups: keys.zip(stances.iter().copied()).collect(),
     }
 }
@@ -31,7 +32,7 @@ fn format_is_stable_and_only_an_intact_datagram_with_the_key_is_accepted() {
     let sealed = advertisement.seal(&KEY);
     assert_eq!(
         blake3::hash(&sealed).to_hex().as_str(),
-        "01e8ae3eadcd9458976f37d797a1f0753d0b15b82a05869fdc6fa189eacf2597"
+        "bf571f0e973c2e758af4e34e122a8101df7d1157b7da59de4107beacfff6989c"
     );
     assert_eq!(Advertisement::open(&KEY, &[&sealed[..], &[0; 9]].concat()), Some(advertisement), "padding");
     assert_eq!(Advertisement::open(&[8; 32], &sealed), None);

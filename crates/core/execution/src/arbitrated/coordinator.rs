@@ -118,6 +118,19 @@ impl Coordinator {
         self.entries.values().flat_map(|entry| entry.addresses.clone()).collect()
     }
 
+    /// Forgets the failures of a group on this node. Those in the database count again from its next change.
+    pub fn clear_failures(&mut self, runner: &mut Runner, group: &GroupName) {
+        runner.clear_unrecorded_failures(group);
+        if let Some(record) = self.state.groups.get_mut(group) {
+            record.failures.clear();
+        }
+    }
+
+    /// Whether this node had the arbitrated lease of the group at the latest step.
+    pub fn has_lease(&self, group: &GroupName) -> bool {
+        self.entries.get(group).is_some_and(|entry| entry.verdict.lease.is_some())
+    }
+
     /// The conditions that have begun since the last call, by configured name.
     pub fn take_findings(&mut self) -> Vec<(GroupName, Finding)> {
         let names = self.translator.configured_names();
@@ -241,6 +254,9 @@ impl Entry {
                 Obstacle::LinkDown(reason) => reason.clone(),
                 Obstacle::CutOff(gateway) => {
                     format!("it is cut off from both the gateway {gateway} and another node")
+                }
+                Obstacle::GatewayUnreachable(gateway) => {
+                    format!("it does not reach the gateway {gateway}, although another node does")
                 }
                 Obstacle::AddressInUse(ip, mac) => {
                     format!("{} answers for {ip}, and may be another node", VirtualMac(*mac))

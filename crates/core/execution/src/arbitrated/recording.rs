@@ -63,6 +63,11 @@ pub(crate) fn add_to_view(
         false => closed.contains(&it.node) && !it.resources.is_empty(),
     });
     view.instances.iter_mut().for_each(|it| it.owned = it.node == name);
+    // As after any takeover, the record of the ownership will cancel a move to another node.
+    let own = reports.iter().find(|report| report.node == owner).and_then(|it| it.groups.get(&group.name));
+    if own.is_some_and(|it| it.open == Some(Generation::ARBITRATED)) {
+        view.move_target.take_if(|target| *target != name);
+    }
     if let Some(is_serving) = advertised {
         view.instances.push(create_remote_instance(group, name, is_serving));
     }

@@ -204,12 +204,18 @@ impl Ledger {
                 entry = entry.without_drills();
                 (entry.history.failed_start, entry.history.known_failure) = (None, failed_start);
             }
+            // The database does not know an owner that has taken the group without quorum.
+            let runs_unrecorded = own.is_none() && group.runs_without_quorum() && is_online(group);
+            if runs_unrecorded {
+                entry = entry.without_drills();
+            }
             entry.record_failed_start(now, failed_start);
             entry.follow_published_files(now, published_files(state, group));
 
             // In maintenance mode, an administrator may be changing the service, or running it by hand.
             let is_managed = !(state.maintenance || state.spec.maintenance);
             let is_standby = own.is_none()
+                && !runs_unrecorded
                 && is_managed
                 && record.is_some_and(|record| !record.ownerships.is_empty() && !record.maintenance)
                 && is_possible_owner(state, group, me);

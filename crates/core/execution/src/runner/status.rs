@@ -140,6 +140,13 @@ impl Runner {
         }
     }
 
+    pub(crate) fn clear_unrecorded_failures(&mut self, group: &GroupName) {
+        if let Some(local) = self.groups.get_mut(group) {
+            local.failures.clear();
+            self.groups.mark_changed(group);
+        }
+    }
+
     /// The states of a group's resources on this node.
     pub fn resource_states(&self, group: &GroupName) -> BTreeMap<ResourceName, State> {
         let resources = self.groups.get(group).into_iter().flat_map(|local| local.resources.iter());

@@ -5,7 +5,7 @@ use model::desired::{Exclusive, Profile};
 use model::stored::{
     Command, FailureRecord, FormerResource, GateKind, GroupChange, GroupRecord, ImageRecord, NeedRecord,
     NewOwner, NodeCapabilities, NodeIntent, OwnershipRecord, OwnershipStage, Rejection, RestartGrace,
-    StartedImage, StorageReach, WatchdogRecord,
+    StartedImage, StorageReach, WatchdogRecord, Withdrawal,
 };
 use model::{Generation, GroupName, Incarnation, NodeId, ResourceName, Revision};
 use std::collections::BTreeMap;
@@ -55,6 +55,13 @@ impl Samples for FormerResource {
         let spec = super::spec().groups[0].resources[0].clone();
         let running = Self { spec, as_of: Revision(7), stopped_on: [].into() };
         vec![running.clone(), Self { stopped_on: [NodeId(2)].into(), ..running }]
+    }
+}
+
+impl Samples for Withdrawal {
+    fn samples() -> Vec<Self> {
+        let resources = vec![super::spec().groups[0].resources[0].clone()];
+        vec![Self { as_of: Revision(7), nodes: [NodeId(2)].into(), resources }]
     }
 }
 

@@ -457,6 +457,7 @@ impl Samples for WitnessBriefing {
 impl Samples for ClusterState {
     fn samples() -> Vec<Self> {
         let full = Self {
+            withdrawals: BTreeMap::new(),
             session_epoch: 0,
             rotation: None,
             wrapping_keys: BTreeMap::new(),

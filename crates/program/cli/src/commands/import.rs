@@ -121,10 +121,8 @@ fn render_report(findings: &[Finding], requirements: &[String], width: Option<u1
     }
     let lost = importer::lost_parts(findings);
     if !lost.is_empty() {
-        let line = format!(
-            "INCOMPLETE: these resources or mandatory constraints were not imported: {}",
-            lost.join(", ")
-        );
+        let line =
+            format!("INCOMPLETE: these parts are missing or do not work as before: {}", lost.join(", "));
         text += &format!("\n{}\n", wrap(&sanitize(&line), width, 2));
     }
     text

@@ -39,7 +39,11 @@ pub(super) fn build_scenario(options: &ScenarioOptions, inputs: PlanInputs) -> R
     let start = InitialState::FromNode(match &made {
         None if leads => format!("the cluster at revision {revision}, as seen by the leader {node}"),
         None => {
-            notes.push(format!("{node} cannot reach a leader; no action is taken until it can"));
+            let except = spec
+                .groups_without_quorum()
+                .next()
+                .map_or("", |_| ", except for groups with `without_quorum`");
+            notes.push(format!("{node} cannot reach a leader; no action is taken until it can{except}"));
             format!("the cluster at revision {revision}, as seen by {node}")
         }
         Some(made) => {

@@ -170,7 +170,7 @@ fn describe_waiting(node: &LocalMember, quorum: &Quorum, cluster: &ClusterName) 
         let others: Vec<String> = node.other_members().iter().map(|other| other.name.to_string()).collect();
         let lost: Vec<String> = node.other_nodes().iter().map(|other| other.name.to_string()).collect();
         let text = format!(
-            "this node was the only voter before it rebooted; it runs no groups until {} confirms that it was not \
+            "this node was the only voter before it rebooted; it has no quorum until {} confirms that it was not \
              replaced",
             others.join(" or ")
         );

@@ -2,9 +2,11 @@
 
 use super::LocalMember;
 use api::{Problem, ProblemKind};
+use arbitration::{GroupKey, Stance};
 use model::{Moment, NodeId};
 use node_data::clock;
 use nonpoison::Mutex;
+use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
 /// Evidence that an unreachable node is alive.
@@ -12,6 +14,8 @@ use std::sync::MutexGuard;
 pub(crate) enum Sighting {
     /// `observer` receives the heartbeats of `node`.
     Heartbeats { node: NodeId, observer: NodeId },
+    /// This node receives the advertisements of `node`, which pass a firewall.
+    Advertisements { node: NodeId },
     /// A leader is updating the tiebreaker's record, which does not identify it.
     Record,
 }
@@ -19,16 +23,21 @@ pub(crate) enum Sighting {
 impl Sighting {
     /// Whether this is evidence about this particular node.
     pub(crate) fn is_about(self, id: NodeId) -> bool {
-        matches!(self, Self::Heartbeats { node, .. } if node == id)
+        matches!(self, Self::Heartbeats { node, .. } | Self::Advertisements { node } if node == id)
     }
 
     /// The subject of "is alive", and the evidence as a clause.
     pub(crate) fn describe(self, node: &LocalMember) -> (String, String) {
+        let name = |id| {
+            let name = node.state().ok().and_then(|state| execution::overview::node_name(&state, id));
+            name.map_or_else(|| node.members.name(id), String::from)
+        };
         match self {
+            Self::Advertisements { node: alive } => {
+                (name(alive), format!("{} receives its advertisements", node.name()))
+            }
             Self::Heartbeats { node: alive, observer } => {
-                let name = node.state().ok().and_then(|state| execution::overview::node_name(&state, alive));
-                let name = name.map_or_else(|| node.members.name(alive), String::from);
-                (name, format!("{} receives its heartbeats", node.members.name(observer)))
+                (name(alive), format!("{} receives its heartbeats", node.members.name(observer)))
             }
             Self::Record => {
                 let names: Vec<_> =
@@ -52,17 +61,35 @@ impl Sighting {
     }
 }
 
+/// The times at which the advertisements of a node have arrived.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Arrivals {
+    pub(crate) latest: Moment,
+    /// The latest one in which each group served clients.
+    pub(crate) serving: BTreeMap<GroupKey, Moment>,
+}
+
+impl Arrivals {
+    pub(crate) fn record(&mut self, now: Moment, groups: &BTreeMap<GroupKey, Stance>) {
+        self.latest = now;
+        self.serving.retain(|key, _| groups.contains_key(key));
+        self.serving
+            .extend(groups.iter().filter(|(_, it)| **it == Stance::Serving).map(|(key, _)| (*key, now)));
+    }
+}
+
 /// The state that the tasks of this module share with `status`.
 #[derive(Debug)]
 pub(crate) struct LivenessState {
     pub(crate) started: Moment,
     /// The latest sightings. Empty while this node has quorum.
     sightings: Mutex<Vec<Sighting>>,
+    pub(crate) advertisements: Mutex<BTreeMap<NodeId, Arrivals>>,
 }
 
 impl Default for LivenessState {
     fn default() -> Self {
-        Self { started: clock::moment(), sightings: Mutex::default() }
+        Self { started: clock::moment(), sightings: Mutex::default(), advertisements: Mutex::default() }
     }
 }
 
@@ -76,7 +103,7 @@ impl LivenessState {
 pub(crate) fn current_sightings(node: &LocalMember) -> Vec<Sighting> {
     let (mut sightings, unreachable) = (node.liveness.lock_sightings().clone(), unreachable_nodes(node));
     sightings.retain(|sighting| match sighting {
-        Sighting::Heartbeats { node, .. } => unreachable.contains(node),
+        Sighting::Heartbeats { node, .. } | Sighting::Advertisements { node } => unreachable.contains(node),
         Sighting::Record => !unreachable.is_empty(),
     });
     sightings

@@ -175,19 +175,23 @@ impl Observer {
     }
 }
 
-/// The arrival of each node's latest advertisement.
-fn list_advertisements(outages: &OutageHistory, now: Timestamp) -> BTreeMap<NodeName, Timestamp> {
-    let arrivals = crate::running::with_coordinator(&outages.running, |it| {
-        it.arbiter.list_arrivals().collect::<Vec<_>>()
-    });
-    let to_wall_clock = |(id, at)| {
-        let age_ms = u64::try_from(clock::moment().since(at).as_millis()).ok()?;
-        Some((
-            outages.node.members.member(id)?.name,
-            Timestamp::from_unix_ms(now.unix_ms().saturating_sub(age_ms)),
-        ))
-    };
-    arrivals.into_iter().flatten().filter_map(to_wall_clock).collect()
+/// See [`Situation::advertised`].
+fn list_advertisements(
+    outages: &OutageHistory,
+    now: Timestamp,
+) -> BTreeMap<(NodeName, model::GroupName), Timestamp> {
+    let (node, mut advertised) = (&outages.node, BTreeMap::new());
+    let Ok(state) = node.runtime_state() else { return advertised };
+    let all_arrivals = node.liveness.advertisements.lock().clone();
+    for (id, arrivals) in all_arrivals {
+        advertised.extend(state.spec.groups_without_quorum().filter_map(|group| {
+            let at = arrivals.serving.get(&arbitration::GroupKey::new(&group.name))?;
+            let age_ms = u64::try_from(clock::moment().since(*at).as_millis()).ok()?;
+            let instance = (node.members.member(id)?.name, group.name.clone());
+            Some((instance, Timestamp::from_unix_ms(now.unix_ms().saturating_sub(age_ms))))
+        }));
+    }
+    advertised
 }
 
 async fn sample_packets(outages: &Arc<OutageHistory>) -> Option<(Vec<IpAddr>, u64)> {

@@ -94,12 +94,18 @@ impl GroupInputs<'_> {
                 describe_remaining_risk(spec).filter(|_| self.plan.is_none() || advertised.is_some())
         {
             let how = if advertised.is_some() { "according to its advertisements" } else { "without quorum" };
-            return format!("{} runs the group {how}; {risk}", self.node.members.name(owner));
+            return format!("{} runs the group {how}; {risk}", self.node_name(owner));
         }
         match self.plan {
             Some(_) => self.planned.get(&spec.name).map_or_else(String::new, |report| report.reason.clone()),
             None => NO_PLAN_REASON.to_owned(),
         }
+    }
+
+    /// An evicted node can still run a group without quorum.
+    pub(crate) fn node_name(&self, id: NodeId) -> String {
+        execution::overview::node_name(self.state, id)
+            .map_or_else(|| self.node.members.name(id), String::from)
     }
 
     /// The owners of a group that runs without quorum; `None` if the database is the better source.

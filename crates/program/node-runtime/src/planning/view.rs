@@ -15,6 +15,13 @@ pub fn build_view(planning: &Planning, state: &ClusterState, reports: &Reports) 
         .build_view()
 }
 
+/// Adds the report of this node, which otherwise only a leader has.
+pub(crate) fn add_own_report(planning: &Planning, reports: &mut Reports) {
+    if let Some(report) = planning.running.report(0) {
+        reports.merge(report);
+    }
+}
+
 /// The members as this node observes them now.
 pub fn current_observations(planning: &Planning, state: &ClusterState) -> Observations {
     let node = &planning.node;

@@ -18,9 +18,10 @@ pub(super) fn arbitration_alarms(state: &ClusterState, report: &Report) -> Vec<A
             let text = format!("this node cannot detect the owner of group {group} by its address: {doubt}");
             alarm(events::OwnerUndetectable::ENTRY.id, text);
         }
-        // With a leader, the forecast reports a group that is down.
-        if let Some(reason) = arbitration.unplaced.as_ref().filter(|_| !state.is_wanted_offline(group)) {
-            let reason = arbitration.obstacle.as_ref().unwrap_or(reason);
+        let is_down = arbitration.owner.is_none() && !state.is_wanted_offline(group);
+        if let Some(reason) =
+            arbitration.obstacle.as_ref().or(arbitration.unplaced.as_ref()).filter(|_| is_down)
+        {
             let text = format!("no known node runs group {group}, and {node} does not start it: {reason}");
             alarm(events::GroupBlockedWithoutQuorum::ENTRY.id, text);
         }

@@ -152,7 +152,7 @@ fn group_status(
     });
     let generation = record.ownerships.values().map(|copy| copy.generation.0).max();
     let owners = match known.list_arbitrated_owners(spec) {
-        Some(owners) => owners.into_iter().map(|id| known.node.members.name(id)).collect(),
+        Some(owners) => owners.into_iter().map(|id| known.node_name(id)).collect(),
         None => owner_names(state, spec, record),
     };
     GroupStatus {

@@ -16,14 +16,16 @@ fn run_import(arguments: &str) -> CommandResult {
 }
 
 #[test]
-fn pair_is_imported_and_both_reports_state_that_it_needs_a_tiebreaker() {
+fn pair_is_imported_and_needs_a_tiebreaker_only_without_the_key() {
     let done = run_import("--strict n1=a.conf n2=b=c.conf");
     assert_eq!(done.code, Some(0), "{done:?}");
     assert!(
-        done.stdout.contains("scores = { n1 = 150, n2 = 100 }") && done.stderr.contains("tiebreaker"),
+        done.stdout.contains("scores = { n1 = 150, n2 = 100 }") && done.stdout.contains("without_quorum"),
         "{done:?}"
     );
     let checked = run_with_stdin(command("check --file -"), &done.stdout);
+    assert!(checked.code == Some(0) && !checked.stdout.contains("tiebreaker"), "{checked:?}");
+    let checked = run_with_stdin(command("check --file -"), &done.stdout.replace("without_quorum", "#"));
     assert!(checked.stdout.contains("keeps quorum (two nodes need a tiebreaker)"), "{checked:?}");
 }
 

@@ -1,6 +1,6 @@
 //! Runs the commands of docs/quick-start.md and of the README, with the real package under a real systemd.
 
-// needs-packages-full: postgresql haproxy
+// needs-packages-full: curl, haproxy, postgresql
 
 use crate::e2e::cluster::{Cluster, CommandOutput, Node, eventually, wait_for};
 use lab::{Distribution, Init};
@@ -119,8 +119,11 @@ fn readme_pair_serves_after_the_loss_of_the_voter() {
     let [n1, n2, client] = cluster.all();
     for node in [n1, n2] {
         prepare(node, packages.path());
-        // Debian starts HAProxy when it is installed.
-        let unit = format!("cp /lib/systemd/system/haproxy.service {}", Init::UNITS);
+        // Debian starts HAProxy when it is installed. The hosts have no `/dev/log` for the unit to bind.
+        let unit = format!(
+            "grep -v BindReadOnlyPaths /lib/systemd/system/haproxy.service > {}/haproxy.service",
+            Init::UNITS
+        );
         shell(node, &format!("{unit}; apt install -y ./steadfast_*.deb; systemctl start haproxy")).ok();
     }
     let site = "frontend shop\n bind :80\n http-request return status 200";

@@ -37,6 +37,9 @@ address = "10.99.0.200/24"
 fn start_pair(cluster: &Cluster, file: &str, owner: Node<'_>) -> Referee {
     let n1 = cluster.node(1);
     n1.apply(file).ok();
+    eventually("both nodes to be eligible", || {
+        n1.group("web").protection.is_some_and(|it| it.state.as_str() == "protected")
+    });
     n1.ok(&format!("group move web --to {}", owner.name()));
     wait_until_protected(n1, owner);
     let referee = cluster.node(3).host().watch_address(ADDRESS, Network::First).unwrap();
@@ -83,11 +86,15 @@ fn pair_survives_the_loss_of_either_node_and_a_boot_alone() {
     let referee = start_pair(&cluster, FILE, n1);
     let forecast = n2.group("web").protection.unwrap().reason;
     assert!(forecast.contains("n2 takes over") && forecast.contains("address on both sides"), "{forecast}");
-    assert!(n1.run("plan --if node:n1=down").stdout.contains("start web/ip on n2"));
+    assert!(n1.run("plan --if node:n1=down").stdout.contains("start web/ip"));
     n1.host().kill().unwrap();
     wait_until_group_on(n2, "web", "n2");
     n2.wait_for_event(events::GroupRunsWithoutQuorum::ENTRY);
     n2.apply(&FILE.replace(KEY, "")).refused(&["quorum"]);
+    assert!(n2.ok("explain web").contains("online on n2"));
+    let pid = find_service_pid(n2);
+    n2.ok("resource restart web/app");
+    eventually("the restart", || !n2.sh("pgrep -fx '/bin/sleep 77777' || true").contains(&pid));
     n2.host().kill().unwrap();
     boot(n2);
     wait_until_group_on(n2, "web", "n2");
@@ -144,6 +151,12 @@ fn failures_and_checks_restart_and_release_the_group_without_quorum() {
     wait_for_alarm(n2, events::GroupBlockedWithoutQuorum::ENTRY, "healthy");
     n2.sh("rm /run/unhealthy");
     wait_until_group_on(n2, "web", "n2");
+    eventually("n2 to give the group up", || {
+        n2.run("resource fail web/app");
+        n2.status().alarms.iter().any(|it| it.text.contains("resource clear"))
+    });
+    assert!(n2.run("resource clear web/app").stderr.contains("on this node"));
+    wait_until_group_on(n2, "web", "n2");
     assert_owners(referee, &[2, 1, 2]);
 }
 
@@ -158,12 +171,13 @@ fn drain_maintenance_and_offline_apply_without_quorum() {
         ("maintenance on web", "maintenance off web", "maintenance"),
     ] {
         n2.ok(command);
-        cluster.wait_until_settled(&[n1, n2]);
+        eventually("n2 to store the request", || n2.status().revision == n1.status().revision);
         n1.host().kill().unwrap();
         wait_for_alarm(n2, events::GroupBlockedWithoutQuorum::ENTRY, reason);
         boot(n1);
-        cluster.wait_until_settled(&[n1, n2]);
+        cluster.wait_for_leader_among(&[n1, n2]);
         n2.ok(undo);
+        cluster.wait_until_settled(&[n1, n2]);
         n1.ok("group move web --to n1");
     }
     n1.ok("group move web --to n2");

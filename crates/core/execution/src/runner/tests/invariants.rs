@@ -28,7 +28,7 @@ fn apply(runner: &mut Runner, transition: Transition) {
 /// Keeps the ownership, as if the daemon had restarted.
 fn forget_releases(runner: &mut Runner) {
     runner.ownerships = Default::default();
-    runner.ownerships.apply(&[(group("web"), Generation(1))].into(), BTreeSet::new());
+    runner.ownerships.apply([(group("web"), Generation(1))].into(), BTreeSet::new());
 }
 
 #[test]

@@ -8,10 +8,10 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
-use model::desired::ResourceSpec;
+use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::{Actor, ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
-
+use node_runtime::arbitrating::{clear_local_failures, has_arbitrated_lease};
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -60,11 +60,11 @@ async fn dispatch_action(
             .next("steadfast resource list")
     })?;
     if verb == ResourceVerb::Clear {
-        let written = node.write(actor, clear_command(&state, &group, &resource)).await?;
-        let text = format!("the failure history of {group}/{resource} was cleared");
-        return Ok(Json(Changed { revision: written.revision.0, text }));
+        return clear_failures(api, actor, &state, &ResourceId { group, resource }).await;
     }
-    let owners = owner_nodes(&state, &group);
+    let is_local =
+        !node.quorum().has && has_arbitrated_lease(&api.running, state.runtime_names.runtime_group(&group));
+    let owners = if is_local { Vec::from_iter(node.id()) } else { owner_nodes(&state, &group) };
     if owners.is_empty() {
         let text = format!("{group}/{resource} is not running on any node");
         return Err(Problem::new(ProblemKind::Conflict, text)
@@ -88,6 +88,26 @@ async fn dispatch_action(
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
+}
+
+async fn clear_failures(
+    api: &ApiState,
+    actor: Actor,
+    state: &ClusterState,
+    id: &ResourceId,
+) -> ApiResult<Changed> {
+    let ResourceId { group, resource } = id;
+    if !api.node.quorum().has && state.spec.group(group).is_some_and(GroupSpec::runs_without_quorum) {
+        clear_local_failures(&api.running, state.runtime_names.runtime_group(group));
+        let text =
+            format!("the failure history of group {group} was cleared on this node, which has no quorum");
+        return Ok(Json(Changed { revision: state.revision.0, text }));
+    }
+    let written = api.node.write(actor, clear_command(state, group, resource)).await?;
+    Ok(Json(Changed {
+        revision: written.revision.0,
+        text: format!("the failure history of {id} was cleared"),
+    }))
 }
 
 /// Whether the instances carry out the operation themselves. The monitors of other types ignore such a request.

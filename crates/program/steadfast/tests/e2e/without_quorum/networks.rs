@@ -41,6 +41,17 @@ fn blocked_cluster_traffic_raises_an_alarm_and_interrupts_nothing() {
         wait_until_protected(n1, n2);
     }
     assert_eq!((find_service_pid(n2), read_history(n2).incident_count), (pid, incidents));
+    block_cluster_traffic(&cluster, &Traffic::between(one, two));
+    eventually("n2 to report that n1 is alive", || {
+        n2.run("status").stdout.contains("receives its advertisements")
+    });
+    n2.run("quorum force --lost n1 --will-be-wiped n1").refused(&["n1 is alive"]);
+    n1.run("node confirm-down n2").refused(&["n2"]);
+    n1.ok("node pause n1");
+    eventually("the history of the leader to show that n2 does not serve", || {
+        n2.run("resource fail web/app");
+        read_history(n1).incident_count > incidents
+    });
     assert_owners(referee, &[2]);
 }
 
@@ -82,10 +93,17 @@ fn side_without_the_gateway_gives_up_the_address_even_with_quorum() {
         assert!(
             owner.wait_for_event(events::GroupBlockedWithoutQuorum::ENTRY).text.contains("gateway 10.99.0.4")
         );
+        let pid = find_service_pid(other);
         cluster.lab().heal().unwrap();
         wait_until_protected(n1, other);
+        assert_eq!(find_service_pid(other), pid, "the takeover has cancelled the earlier move");
     }
-    assert_owners(referee, &[1, 2, 1]);
+    cluster.cut_between(n1, router);
+    wait_until_group_on(n1, "web", "n2");
+    n1.until("n1 is no successor", |status| {
+        status.alarms.iter().any(|it| it.text.contains("not reach the gateway"))
+    });
+    assert_owners(referee, &[1, 2, 1, 2]);
 }
 
 #[test]
@@ -115,7 +133,10 @@ fn partition_without_a_gateway_has_two_owners_until_it_heals_and_is_recorded() {
         eventually("the history to have the period", || {
             let timeline = read_history(node).groups.remove(0).timeline;
             let changes: Vec<_> = timeline.iter().map(|it| (it.kind, it.node.as_deref())).collect();
-            changes.ends_with(&[(PeriodKind::TwoOwners, Some("n2")), (PeriodKind::Online, Some("n1"))])
+            let has_duration =
+                timeline.iter().any(|it| it.kind == PeriodKind::TwoOwners && it.duration_ms >= 500);
+            has_duration
+                && changes.ends_with(&[(PeriodKind::TwoOwners, Some("n2")), (PeriodKind::Online, Some("n1"))])
         });
     }
 }
