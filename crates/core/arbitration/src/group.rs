@@ -152,10 +152,14 @@ impl<'c> Context<'c> {
 
     /// All rivals, with `None` for one that has not advertised the group.
     fn rivals(self) -> impl Iterator<Item = Option<(&'c Peer, Stance)>> {
-        let is_missing =
-            move |node: &&NodeId| self.peers.get(**node).and_then(|it| it.stance(self.input.key)).is_none();
-        let missing = self.input.rivals.into_iter().flatten().filter(is_missing);
-        self.advertising_rivals().map(Some).chain(missing.map(|_| None))
+        self.advertising_rivals().map(Some).chain(self.unknown_rivals().map(|_| None))
+    }
+
+    /// The rivals that have not advertised the group.
+    fn unknown_rivals(self) -> impl Iterator<Item = NodeId> {
+        let is_unknown =
+            move |node: &NodeId| self.peers.get(*node).and_then(|it| it.stance(self.input.key)).is_none();
+        self.input.rivals.into_iter().flatten().copied().filter(is_unknown)
     }
 
     fn is_recent(self, time: Moment, period: Duration) -> bool {
@@ -179,12 +183,12 @@ impl<'c> Context<'c> {
         self.list_contacts().map(|(_, at)| at).fold(self.advertised_at, Moment::min).plus(self.timing.lease)
     }
 
-    fn summarize_rivals(self) -> RivalState {
+    fn summarize_rivals(self, own: Role) -> RivalState {
         let mut heard =
             self.advertising_rivals().filter(|(peer, _)| self.is_recent(peer.heard_at, self.timing.lease));
         RivalState {
             is_connected: heard.any(|(peer, _)| peer.latest.connected.contains(&self.input.key)),
-            is_owner: self.find_advertised_owner().is_some(),
+            is_only_owner: self.find_advertised_owner().is_some() && !matches!(own, Role::Owner { .. }),
         }
     }
 
@@ -241,7 +245,8 @@ impl Group {
     pub(crate) fn advance(&mut self, context: Context<'_>) -> Verdict {
         let Context { now, input, .. } = context;
         let routed: Vec<_> = input.addresses().iter().filter_map(|it| it.gateway).collect();
-        self.uplink = self.uplink.advance(now, &routed, context.gateways, context.summarize_rivals());
+        self.uplink =
+            self.uplink.advance(now, &routed, context.gateways, context.summarize_rivals(self.role));
         if !matches!(input.attachment, Attachment::Up(_))
             || self.uplink.find_unreachable_gateway(now).is_some()
             || context.find_lost_gateway(context.timing.lease).is_some()
@@ -257,7 +262,8 @@ impl Group {
         debug_assert!(lease.is_none_or(|until| until > now), "an owner has a valid lease");
         let other_owner = self.find_other_owner(context, since);
         let returns = context.advertising_rivals().map(|(peer, _)| peer.returned_at);
-        let contests = returns.chain(self.contested_at).chain(other_owner.map(|_| now));
+        let is_contested = other_owner.is_some() || self.has_unknown_owner(context, since);
+        let contests = returns.chain(self.contested_at).chain(is_contested.then_some(now));
         self.contested_at = lease.and(contests.max()).filter(|at| *at > since);
         let is_halting = |peer: &Peer| {
             peer.latest.revision > context.revision && peer.stance(input.key) == Some(Stance::Halted)
@@ -298,8 +304,10 @@ impl Group {
     fn renew_or_release(&self, context: Context<'_>, since: Moment, until: Moment) -> Role {
         let has_expired = until <= context.now;
         let must_yield = self.find_other_owner(context, since).is_some_and(|(other, _)| other < context.me);
+        let must_yield_to_unknown = self.has_unknown_owner(context, since)
+            && context.unknown_rivals().all(|other| other < context.me);
         let has_lost_uplink = self.uplink.find_unreachable_gateway(context.now).is_some();
-        match has_expired || must_yield || has_lost_uplink {
+        match has_expired || must_yield || must_yield_to_unknown || has_lost_uplink {
             true => Role::Releasing { until: context.now.plus(context.timing.lease) },
             false => Role::Owner { since, until: until.max(context.lease_expiry()) },
         }
@@ -340,7 +348,7 @@ impl Group {
         let Context { now, timing, input, .. } = context;
         let silences = context.rivals().map(|rival| self.silent_from(context, rival.map(|(peer, _)| peer)));
         let Some(latest_silence) = silences.filter(|from| *from <= now).max() else { return Vec::new() };
-        let has_unknown_rival = context.rivals().any(|rival| rival.is_none());
+        let has_unknown_rival = context.unknown_rivals().next().is_some();
         let identify = |address: &LinkAddress, (mac, at): (Mac, Moment)| {
             let peer = context.peers.find_by_mac(mac);
             let may_be_silent_member = match peer {
@@ -375,6 +383,15 @@ impl Group {
             self.list_sightings(context).into_iter().filter(|it| it.outlasts_lease && it.at >= since);
         let answering = sightings.filter_map(|it| Some((it.node?, Activity::Active)));
         advertised.into_iter().chain(answering).min_by_key(|(node, _)| *node)
+    }
+
+    /// Whether a host that may be an unknown rival has answered at or after `since`. Nodes that have started apart may be
+    /// unable to read each other's advertisements, for example after a key rotation.
+    fn has_unknown_owner(&self, context: Context<'_>, since: Moment) -> bool {
+        let is_virtual = |mac| context.input.addresses().iter().any(|it| it.virtual_mac == Some(mac));
+        let mut recent =
+            self.list_sightings(context).into_iter().filter(|it| it.outlasts_lease && it.at >= since);
+        recent.any(|it| it.node.is_none() && !is_virtual(it.mac))
     }
 
     fn find_obstacle(&self, context: Context<'_>) -> Option<Obstacle> {

@@ -15,11 +15,11 @@ const ANSWER_VALIDITY: Duration = Duration::from_millis(2_500);
 /// Nodes notice the loss or the return of a router up to one routine probe and one advertisement apart.
 const DISAGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the rivals advertise about the group.
+/// The state of the group according to the advertisements of the rivals.
 #[derive(Clone, Copy)]
 pub(crate) struct RivalState {
     pub(crate) is_connected: bool,
-    pub(crate) is_owner: bool,
+    pub(crate) is_only_owner: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -48,9 +48,9 @@ impl Uplink {
         let silent = match (routed.iter().find(is_silent), routed.first(), self) {
             (Some(gateway), ..) => gateway.ip,
             (None, Some(first), _) => return Self::Connected(first.ip),
-            // The route may belong to the group, so a standby need not have it.
+            // A hook of the group may add the route, so a standby need not have it.
             (None, None, Self::Connected(ip) | Self::Silent(ip) | Self::Behind(ip, _))
-                if !rivals.is_owner =>
+                if !rivals.is_only_owner =>
             {
                 ip
             }

@@ -5,13 +5,16 @@
 //!
 //! * `coordinator`: connects the arbiter with the runner of a node. `local_plan`: its plan without a leader.
 //! * `recording`: how the leader sees these groups, and records an owner that it has not chosen.
+//! * `withheld`: the resources that wait for a node with an old database.
 
 mod coordinator;
 mod local_plan;
 pub(crate) mod recording;
+pub(crate) mod withheld;
 
 pub use coordinator::{Coordinator, Finding, Surroundings};
 pub use recording::find_owner;
+pub use withheld::predict_withheld;
 
 use membership::timers::Timers;
 use model::NodeId;

@@ -55,7 +55,7 @@ pub fn group_views(
             group.restrict_promotions(&mut view);
         }
         view.replication.vetoes.extend(sources.superseded_primaries(spec, record));
-        recording::add_to_view(state, spec, &live_reports, &mut view);
+        recording::add_to_view(state, spec, &live_reports, |node| sources.is_up(node), &mut view);
         (spec.name.clone(), view)
     });
     views.collect()

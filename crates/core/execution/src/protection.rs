@@ -231,9 +231,7 @@ pub fn compute_takeover_bound<'s>(
     };
     let configured = record.and_then(|_| state.spec.group(group));
     let needs_no_quorum = state.spec.group(group).is_some_and(GroupSpec::runs_without_quorum);
-    let fencing = || fencing_capabilities(settings, capabilities);
-    let wait =
-        |it: &Requirement| Bound::new(settings, fencing(), &[it.to_need(capabilities)]).takeover_wait();
+    let wait = |it: &Requirement| wait_of_requirement(settings, capabilities, it);
     let demands = copy.needs.iter().map(|need| {
         let spec = spec_of(&need.resource);
         let mut demand = spec.map_or_else(
@@ -259,6 +257,16 @@ pub fn compute_takeover_bound<'s>(
         Some(_) => bound.with_restart_grace(RestartGrace::PERIOD),
         None => bound,
     }
+}
+
+/// The takeover wait of an instance that has only this requirement.
+fn wait_of_requirement(
+    settings: &Settings,
+    capabilities: &NodeCapabilities,
+    requirement: &Requirement,
+) -> Wait {
+    let fencing = fencing_capabilities(settings, capabilities);
+    Bound::new(settings, fencing, &[requirement.to_need(capabilities)]).takeover_wait()
 }
 
 /// The earlier definitions of a resource that `owner` may still run.

@@ -87,7 +87,7 @@ pub struct Recorder {
     /// The local instances that serve, and since when.
     serving: BTreeMap<GroupName, (Generation, Timestamp)>,
     /// The instances of silent nodes whose loss this node has recorded, and whether it had quorum then.
-    recorded_losses: BTreeSet<(Instance, bool)>,
+    recorded_losses: BTreeSet<(Instance, GroupName, bool)>,
     /// The failures of each group in the database at the previous call, and the number of failures so far.
     failures: BTreeMap<GroupName, (Vec<FailureRecord>, u64)>,
     /// An observation will be due when more time has passed.
@@ -123,7 +123,7 @@ impl Recorder {
         if !is_enabled {
             return false;
         }
-        self.recorded_losses.retain(|(instance, _)| !here.up.contains(&instance.node));
+        self.recorded_losses.retain(|(instance, ..)| !here.up.contains(&instance.node));
         let configured = here.state.spec.groups.iter().map(|spec| &spec.name);
         let groups: BTreeSet<GroupName> = store.group_names().chain(configured).cloned().collect();
         // These accept no writes until an administrator promotes them, which is no outage.
@@ -221,7 +221,7 @@ impl Recorder {
         span: &Span<'_>,
         here: &Situation<'_>,
     ) -> Option<(Timestamp, Fact)> {
-        let key = (span.instance.clone(), here.has_quorum);
+        let key = (span.instance.clone(), group.clone(), here.has_quorum);
         if !here.records_losses || here.up.contains(&key.0.node) || self.recorded_losses.contains(&key) {
             return None;
         }

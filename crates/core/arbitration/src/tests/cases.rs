@@ -127,3 +127,14 @@ fn router_outage_of_any_length_and_phase_moves_nothing() {
         }
     }
 }
+
+#[test]
+fn one_of_two_owners_that_have_never_heard_each_other_yields() {
+    let mut link = Link { gateway: None, ..Link::new(2) };
+    link.nodes.iter_mut().for_each(|node| node.muted_until = u32::MAX);
+    link.nodes[0].isolated_until = link.tick + 31;
+    link.run(30);
+    assert_eq!(link.run(4), [vec![0, 1], vec![0]]);
+    assert_eq!(link.run(50), [[0]]);
+    assert!(link.nodes[0].announced_at.is_some());
+}

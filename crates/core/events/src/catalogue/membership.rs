@@ -177,7 +177,7 @@ catalogue! {
         node: NodeName,
         /// the members that can confirm
         others: String,
-    } => "Node {node} runs no groups until {others} confirms that it was not replaced."
+    } => "Node {node} has no quorum until {others} confirms that it was not replaced."
     cause: "The node was the only voter when its machine went down, and no other member has responded since the \
             reboot. An administrator may have forced quorum on another node in the meantime.",
     remedy: "Start one of the other members. If they are permanently lost, `steadfast status` shows the next command.";

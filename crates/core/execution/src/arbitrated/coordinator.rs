@@ -256,7 +256,7 @@ impl Entry {
                     format!("it is cut off from both the gateway {gateway} and another node")
                 }
                 Obstacle::GatewayUnreachable(gateway) => {
-                    format!("it does not reach the gateway {gateway}, although another node does")
+                    format!("it does not reach the gateway {gateway}, and another node reaches its gateway")
                 }
                 Obstacle::AddressInUse(ip, mac) => {
                     format!("{} answers for {ip}, and may be another node", VirtualMac(*mac))

@@ -3,7 +3,7 @@
 use crate::executor::ExecutorInputs;
 use crate::overview::node_name;
 use crate::{Dispatch, InstanceReport, Order, Report, Reports, RequestKey};
-use model::desired::{GroupSpec, QuorumNeed};
+use model::desired::GroupSpec;
 use model::stored::{ClusterState, OwnershipStage};
 use model::{Generation, GroupName, NodeId};
 use planner::{Action, Degree, GroupView, InstanceView, NodeAvailability, NotReady, State, Takeover};
@@ -51,6 +51,7 @@ pub(crate) fn add_to_view(
     state: &ClusterState,
     group: &GroupSpec,
     reports: &[&Report],
+    is_up: impl Fn(NodeId) -> bool,
     view: &mut GroupView,
 ) {
     let Some((owner, advertised)) = find_owner(state, group, reports) else { return };
@@ -69,7 +70,12 @@ pub(crate) fn add_to_view(
         view.move_target.take_if(|target| *target != name);
     }
     if let Some(is_serving) = advertised {
-        view.instances.push(create_remote_instance(group, name, is_serving));
+        let mut instance = create_remote_instance(group, name, is_serving);
+        // The node has not reported yet. Its other groups are unknown, and would count as interrupted dependencies.
+        if is_up(owner) {
+            instance.resources.values_mut().for_each(|state| *state = State::Unknown);
+        }
+        view.instances.push(instance);
     }
 }
 
@@ -109,38 +115,6 @@ pub(crate) fn list_obstructed<'a>(
         let path = Some(format!("{name}/{}", resource.name));
         Some(NotReady { kind: resource.kind.clone(), resource: path, reason, degree: Degree::Unable })
     })
-}
-
-/// The resources that must not start while a node may run a withdrawn configuration: those that it may run in another
-/// group, and those that would give the same group data.
-pub(crate) fn list_withheld(state: &ClusterState) -> Vec<NotReady> {
-    let mut withheld = Vec::new();
-    for (former, withdrawal) in &state.withdrawals {
-        let nodes: Vec<String> =
-            withdrawal.nodes.iter().filter_map(|id| node_name(state, *id)).map(Into::into).collect();
-        let reason = format!(
-            "{} may still run the earlier configuration of group {} without quorum; see `steadfast node confirm-down`",
-            nodes.join(" and "),
-            state.runtime_names.configured_group(former)
-        );
-        for group in &state.spec.groups {
-            let is_same_group = state.runtime_names.runtime_group(&group.name) == former;
-            let conflicting = group.resources.iter().filter(|resource| match is_same_group {
-                true => {
-                    let is_new = !withdrawal.resources.iter().any(|it| it.runs_like(resource));
-                    is_new && QuorumNeed::of_resource(group, resource).is_some()
-                }
-                false => withdrawal.resources.iter().any(|it| continuity::control_the_same(it, resource)),
-            });
-            withheld.extend(conflicting.map(|resource| NotReady {
-                kind: resource.kind.clone(),
-                resource: Some(format!("{}/{}", group.name, resource.name)),
-                reason: reason.clone(),
-                degree: Degree::Unable,
-            }));
-        }
-    }
-    withheld
 }
 
 /// The requests that record the ownerships that the database lacks.

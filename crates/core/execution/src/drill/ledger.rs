@@ -157,6 +157,13 @@ pub fn is_possible_owner(state: &ClusterState, group: &GroupSpec, node: NodeId) 
     state.nodes.get(&node).is_some_and(|member| member.confirmed && is_listed(&member.name))
 }
 
+/// In maintenance mode, an administrator may be changing the service, or running it by hand.
+fn is_owned_and_managed(state: &ClusterState, group: &GroupName) -> bool {
+    let is_managed = !(state.maintenance || state.spec.maintenance);
+    is_managed
+        && state.groups.get(group).is_some_and(|record| !record.ownerships.is_empty() && !record.maintenance)
+}
+
 impl Ledger {
     /// Creates the ledger from its [stored part](Self::history).
     pub fn new(history: BTreeMap<GroupName, GroupHistory>) -> Self {
@@ -212,12 +219,9 @@ impl Ledger {
             entry.record_failed_start(now, failed_start);
             entry.follow_published_files(now, published_files(state, group));
 
-            // In maintenance mode, an administrator may be changing the service, or running it by hand.
-            let is_managed = !(state.maintenance || state.spec.maintenance);
             let is_standby = own.is_none()
                 && !runs_unrecorded
-                && is_managed
-                && record.is_some_and(|record| !record.ownerships.is_empty() && !record.maintenance)
+                && is_owned_and_managed(state, &group.name)
                 && is_possible_owner(state, group, me);
             let is_drillable = check_drillable(group).is_ok();
             (entry.is_owner, entry.is_standby) = (own.is_some(), is_standby);

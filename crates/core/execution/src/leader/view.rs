@@ -214,7 +214,7 @@ impl Inputs<'_> {
         let is_up = |id| self.observed.is_available(id);
         let mut blocked = occupied::blocked_resources(self.state, self.reports, is_up, takeover);
         blocked.extend(crate::reservations::unfenced_replacements(self.state));
-        blocked.extend(crate::arbitrated::recording::list_withheld(self.state));
+        blocked.extend(crate::arbitrated::withheld::list_withheld(self.state));
         blocked
     }
 

@@ -25,6 +25,12 @@ impl FromStr for VirtualMac {
     }
 }
 
+impl std::fmt::Display for VirtualMac {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0.map(|byte| format!("{byte:02x}")).join(":"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -35,11 +41,5 @@ mod tests {
         for bad in ["", "00:00:5e:00:01", "01:00:5e:00:01:07", "00:00:00:00:00:00", "02:00:00:00:00:+1"] {
             assert_eq!(bad.parse::<VirtualMac>(), Err(ParseMacError), "{bad}");
         }
-    }
-}
-
-impl std::fmt::Display for VirtualMac {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0.map(|byte| format!("{byte:02x}")).join(":"))
     }
 }

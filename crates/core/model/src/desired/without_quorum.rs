@@ -1,8 +1,9 @@
 //! Groups that run without quorum, and what keeps a group from being one. Since protocol 5.
 
-use super::{ClusterSpec, Exclusive, GateGap, GroupSpec, ResourceSpec, VirtualMac, gate_gap};
+use super::{ClusterSpec, Exclusive, GateGap, GroupSpec, ResourceSpec, Route, Value, VirtualMac, gate_gap};
 use crate::{Generation, Network, ResourceName};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 
 /// The behaviour of a group on a node that has no quorum.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +73,8 @@ pub struct OnLinkAddress {
     pub interface: Option<String>,
     /// The MAC address that moves with the address.
     pub virtual_mac: Option<VirtualMac>,
+    /// The next hop of a default route on its link that moves with the group. A standby has no such route.
+    pub gateway: Option<IpAddr>,
 }
 
 impl QuorumNeed {
@@ -105,7 +108,23 @@ impl OnLinkAddress {
     /// The on-link addresses that the owner has whenever the group is online.
     pub fn list_required(group: &GroupSpec) -> impl Iterator<Item = Self> {
         let required = group.resources.iter().filter(|it| !it.policy.optional && !it.policy.unmanaged);
-        required.filter_map(Self::from_resource)
+        required.filter_map(Self::from_resource).map(|it| Self { gateway: it.find_gateway(group), ..it })
+    }
+
+    fn find_gateway(&self, group: &GroupSpec) -> Option<IpAddr> {
+        let lists = group.resources.iter().filter_map(|it| {
+            match it.parameters.get(it.kind.facts().virtual_ip?.routes)? {
+                Value::List(lines) => Some(lines),
+                _ => None,
+            }
+        });
+        let routes = lists.flatten().filter_map(|line| line.parse::<Route>().ok());
+        let subnet_of = |address| Route::to_network_of(Network { address, ..self.network }).destination;
+        routes.filter(|route| route.destination.prefix_bits == 0).find_map(|route| {
+            let gateway = route.gateway.filter(|it| it.is_ipv4() == self.network.address.is_ipv4())?;
+            let has_same_interface = route.interface.is_some() && route.interface == self.interface;
+            (has_same_interface || subnet_of(gateway) == subnet_of(self.network.address)).then_some(gateway)
+        })
     }
 
     /// Whether the group has a single owner, and no address by which the other nodes could detect it.
@@ -120,6 +139,7 @@ impl OnLinkAddress {
             network: resource.text_parameter(keys.address)?.parse().ok()?,
             interface: interface.map(str::to_owned),
             virtual_mac: resource.text_parameter(keys.virtual_mac).and_then(|mac| mac.parse().ok()),
+            gateway: None,
         })
     }
 }

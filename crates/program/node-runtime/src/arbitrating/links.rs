@@ -195,7 +195,10 @@ fn locate_address(
     is_outside: impl Fn(&IpAddr) -> bool,
 ) -> io::Result<LinkAddress> {
     let (interface, ip) = (link.index, address.network.address);
-    let gateway = find_gateway(socket, interface, ip)?.filter(|ip| link.mac.is_some() && is_outside(ip));
+    let gateway = address
+        .gateway
+        .or(find_gateway(socket, interface, ip)?)
+        .filter(|ip| link.mac.is_some() && is_outside(ip));
     Ok(LinkAddress {
         address: Neighbour { interface, ip },
         gateway: gateway.map(|ip| Neighbour { interface, ip }),

@@ -167,18 +167,7 @@ fn describe_waiting(node: &LocalMember, quorum: &Quorum, cluster: &ClusterName) 
         return (Phase::NoQuorum, text, Some(next));
     }
     if node.confirmation.is_awaited.load(Ordering::Relaxed) && node.engine().is_some() {
-        let others: Vec<String> = node.other_members().iter().map(|other| other.name.to_string()).collect();
-        let lost: Vec<String> = node.other_nodes().iter().map(|other| other.name.to_string()).collect();
-        let text = format!(
-            "this node was the only voter before it rebooted; it has no quorum until {} confirms that it was not \
-             replaced",
-            others.join(" or ")
-        );
-        let next = format!(
-            "start one of them; if they are permanently lost: steadfast quorum force --lost {}",
-            lost.join(",")
-        );
-        return (Phase::NoQuorum, text, Some(next));
+        return describe_unconfirmed_voter(node);
     }
     if quorum.votes == 0 || quorum.has || node.state().is_err() {
         let text = format!("joining cluster {cluster}: waiting for its database{}", last_seen_suffix(node));
@@ -208,6 +197,22 @@ fn describe_waiting(node: &LocalMember, quorum: &Quorum, cluster: &ClusterName) 
     let next = "start the missing nodes, or repair the network; if they are permanently lost: \
                 steadfast quorum force --help";
     (Phase::NoQuorum, text, Some(next.to_owned()))
+}
+
+fn describe_unconfirmed_voter(node: &LocalMember) -> Description {
+    let others: Vec<String> = node.other_members().iter().map(|other| other.name.to_string()).collect();
+    let lost: Vec<String> = node.other_nodes().iter().map(|other| other.name.to_string()).collect();
+    let text = format!(
+        "this node was the only voter before it rebooted; it has no quorum until {} confirms that it was not \
+             replaced",
+        others.join(" or ")
+    );
+    let next = format!(
+        "start {}; after a permanent loss: steadfast quorum force --lost {}",
+        others.join(" or "),
+        lost.join(",")
+    );
+    (Phase::NoQuorum, text, Some(next))
 }
 
 /// Lists the members that are down, such as `; n2 last seen 12 s ago, n3 not seen since this daemon started`.

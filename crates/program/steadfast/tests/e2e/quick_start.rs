@@ -124,7 +124,13 @@ fn readme_pair_serves_after_the_loss_of_the_voter() {
             "grep -v BindReadOnlyPaths /lib/systemd/system/haproxy.service > {}/haproxy.service",
             Init::UNITS
         );
-        shell(node, &format!("{unit}; apt install -y ./steadfast_*.deb; systemctl start haproxy")).ok();
+        shell(
+            node,
+            &format!(
+                "{unit}; apt install -y ./steadfast_*.deb; mkdir -p /run/haproxy; systemctl start haproxy"
+            ),
+        )
+        .ok();
     }
     let site = "frontend shop\n bind :80\n http-request return status 200";
     shell(n1, &format!("echo '{site}' >> /etc/haproxy/haproxy.cfg; systemctl restart haproxy")).ok();

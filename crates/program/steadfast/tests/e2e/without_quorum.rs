@@ -61,6 +61,10 @@ fn wait_for_alarm(node: Node<'_>, entry: &events::Entry, text: &str) {
     node.until(text, |status| status.alarms.iter().any(|it| it.event == entry.id && it.text.contains(text)));
 }
 
+fn read_history(node: Node<'_>) -> api::History {
+    serde_json::from_str(&node.ok("history web --json")).unwrap()
+}
+
 fn find_service_pid(node: Node<'_>) -> String {
     node.sh("pgrep -fx '/bin/sleep 77777'")
 }
@@ -212,4 +216,32 @@ fn minority_runs_the_most_groups_with_their_clone_and_dependencies() {
     n2.kill();
     let is_here = |group: &api::GroupStatus| group.state == api::GroupState::Online && group.owners == ["n3"];
     n3.until("all groups run on n3", |status| !status.quorum.has && status.groups.iter().all(is_here));
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn return_of_the_voter_interrupts_no_dependent_group_and_each_group_records_its_loss() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, _] = cluster.all();
+    let clone = format!(
+        "[[group]]\nname = 'proxy'\n{KEY}clones = {{}}\nresource = [{{ name = 'd', type = 'dummy' }}]\n"
+    );
+    let file = FILE.replace(KEY, &format!("{KEY}runs_with = ['proxy']\nstart_after = ['proxy']\n")) + &clone;
+    let referee = start_pair(&cluster, &file, n1);
+    eventually("n2 to have the history", || {
+        read_history(n2).groups[0]
+            .timeline
+            .last()
+            .is_some_and(|it| it.kind.is_online() && it.node.as_deref() == Some("n1"))
+    });
+    n1.host().kill().unwrap();
+    wait_until_group_on(n2, "web", "n2");
+    eventually("the loss in the history", || {
+        read_history(n2).incidents.iter().any(|it| it.cause == api::IncidentCause::NodeLost)
+    });
+    let pid = find_service_pid(n2);
+    boot(n1);
+    wait_until_protected(n1, n2);
+    assert_eq!(find_service_pid(n2), pid);
+    assert_owners(referee, &[1, 2]);
 }

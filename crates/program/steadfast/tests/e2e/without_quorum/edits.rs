@@ -1,13 +1,9 @@
 //! Edits and evictions while a node with an old database may run the group.
 
-use super::{FILE, KEY, find_service_pid, start_pair, wait_for_alarm, wait_until_protected};
-use crate::e2e::cluster::{Node, eventually};
+use super::{FILE, KEY, find_service_pid, read_history, start_pair, wait_for_alarm, wait_until_protected};
+use crate::e2e::cluster::eventually;
 use crate::e2e::failover::{assert_owners, online_on, wait_until_group_on};
 use crate::e2e::witness::boot;
-
-fn count_incidents(node: Node<'_>) -> u64 {
-    serde_json::from_str::<api::History>(&node.ok("history web --json")).unwrap().incident_count
-}
 
 #[test]
 #[ignore = "cargo xtask test"]
@@ -15,13 +11,13 @@ fn key_is_removed_and_added_and_the_group_renamed_without_an_interruption() {
     let cluster = formed!(2 of 3);
     let [n1, n2, _] = cluster.all();
     let referee = start_pair(&cluster, FILE, n2);
-    let before = (find_service_pid(n2), count_incidents(n2));
+    let before = (find_service_pid(n2), read_history(n2).incident_count);
     for file in [FILE.replace(KEY, ""), FILE.replace("\"web\"", "\"front\""), FILE.to_owned()] {
         n1.apply(&file).ok();
         cluster.wait_until_settled(&[n1, n2]);
     }
     wait_until_protected(n1, n2);
-    assert_eq!((find_service_pid(n2), count_incidents(n2)), before);
+    assert_eq!((find_service_pid(n2), read_history(n2).incident_count), before);
     n2.apply(&FILE.replace(KEY, "")).ok();
     n1.host().kill().unwrap();
     eventually("the ordinary group to stop", || !n2.sh("ip -4 address").contains(".200/"));
@@ -56,6 +52,26 @@ fn address_joins_an_ordinary_group_only_when_the_absent_node_has_stored_the_edit
     cluster.cut_between(n1, n2);
     boot(n2);
     n2.until("its database has the edit", |status| status.groups.len() == 3);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn apply_warns_of_an_address_that_waits_for_an_absent_node_and_a_rollback_restores_it() {
+    let cluster = formed!(2 of 3);
+    let [n1, n2, _] = cluster.all();
+    let second = |host: u8| {
+        format!(
+            "[[group]]\nname = 'x'\n{KEY}resource = [{{ name = 'ip', type = 'ip-address', address = '10.99.0.{host}/24' }}]\n"
+        )
+    };
+    drop(start_pair(&cluster, &format!("{FILE}{}", second(201)), n1).end());
+    n2.host().kill().unwrap();
+    n1.until("n2 is down", |status| status.nodes[1].state == api::NodeState::Down);
+    let applied = n1.apply(&(FILE.replace(".200", ".202") + &second(200)));
+    assert!(applied.stderr.contains("x/ip cannot start on n1: n2 may still run"), "{}", applied.stderr);
+    eventually("the address to be withheld", || !n1.sh("ip -4 address").contains(".200/"));
+    n1.ok("config rollback");
+    eventually("the address to return", || n1.sh("ip -4 address").contains(".200/"));
 }
 
 #[test]

@@ -1,17 +1,13 @@
 //! Firewalls, partitions, gateways and hosts that falsify the answers for the address.
 
 use super::{
-    FILE, block_cluster_traffic, find_service_pid, start_pair, wait_for_alarm, wait_for_lease_expiry,
-    wait_until_protected,
+    FILE, block_cluster_traffic, find_service_pid, read_history, start_pair, wait_for_alarm,
+    wait_for_lease_expiry, wait_until_protected,
 };
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::{assert_owners, online_on, wait_until_group_on};
-use api::{History, PeriodKind};
+use api::PeriodKind;
 use lab::{Network, Traffic};
-
-fn read_history(node: Node<'_>) -> History {
-    serde_json::from_str(&node.ok("history web --json")).unwrap()
-}
 
 /// Drops the advertisements that arrive on the link, as a network does that forwards only IP and ARP.
 fn drop_advertisements(node: Node<'_>) {
@@ -151,4 +147,15 @@ fn proxy_arp_raises_an_alarm_and_does_not_prevent_the_takeover() {
     wait_for_alarm(n1, events::OwnerUndetectable::ENTRY, router.sh("cat /sys/class/net/eth0/address").trim());
     n1.host().kill().unwrap();
     wait_until_group_on(n2, "web", "n2");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn gateway_of_a_route_that_moves_with_the_address_is_evidence() {
+    let cluster = formed!(2 of 4);
+    let [n1, n2, _, router] = cluster.all();
+    let referee = start_pair(&cluster, &format!("{FILE}routes = ['default via 10.99.0.4']\n"), n2);
+    cluster.cut_between(n2, router);
+    wait_until_group_on(n1, "web", "n1");
+    assert_owners(referee, &[2, 1]);
 }

@@ -75,7 +75,7 @@ impl World {
         self.with_runner(node, |_| {});
         match self.daemons[node].frozen_until_us {
             resumes_us if resumes_us > self.now_us => {
-                self.push_daemon(resumes_us, node, Event::Link(LinkEvent::Transmit(output)))
+                self.push_daemon(resumes_us, node, Event::Link(LinkEvent::Transmit(output)));
             }
             _ => self.transmit(node, &output),
         }

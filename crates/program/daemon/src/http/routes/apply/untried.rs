@@ -40,13 +40,17 @@ impl Rejections {
         state: &ClusterState,
         before: &Arc<ClusterSpec>,
     ) -> Result<Self, Problem> {
+        let is_up = |id: &NodeId| api.node.id() == Some(*id) || api.node.is_up(*id);
+        let withheld = execution::arbitrated::predict_withheld(state, before, |id| !is_up(id));
         let (before, after) = (before.clone(), state.spec.clone());
         let mut services = run_off_thread(move || find_untried_services(&before, &after)).await?;
         services.retain(|(id, _)| !is_stopped_on_request(state, id.group.as_str()));
         let skipped = services.split_off(services.len().min(SERVICES_MAX)).into_iter().map(|(id, _)| id);
         let mut rejections = Self { skipped: skipped.collect(), ..Self::default() };
-        let nodes = state.nodes.iter().filter(|(id, _)| api.node.id() == Some(**id) || api.node.is_up(**id));
-        let nodes: Vec<_> = nodes.collect();
+        let nodes: Vec<_> = state.nodes.iter().filter(|(id, _)| is_up(id)).collect();
+        for key in withheld {
+            rejections.nodes.insert(key, nodes.iter().map(|(_, node)| node.name.clone()).collect());
+        }
         let requests: Vec<_> = nodes.iter().map(|(id, _)| validate_on(api, state, **id, &services)).collect();
         for ((_, node), rejected) in nodes.iter().zip(futures::future::join_all(requests).await) {
             for key in rejected {
