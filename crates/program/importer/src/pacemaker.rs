@@ -356,10 +356,8 @@ impl<'c> Translation<'c> {
             );
         }
         let nodes = self.nodes.into_iter().map(|node| node.section);
-        let without_quorum = match self.properties.get("no-quorum-policy") {
-            Some("ignore") => model::desired::WithoutQuorum::Run,
-            _ => model::desired::WithoutQuorum::Stop,
-        };
+        // The addresses remain OCF agents, which cannot be arbitrated.
+        let without_quorum = model::desired::WithoutQuorum::Stop;
         Draft { sections: [self.cluster].into_iter().chain(nodes).chain(groups).collect(), without_quorum }
     }
 }

@@ -3,8 +3,8 @@
 use crate::{KEEPALIVED, imported, two_nodes};
 use importer::Import;
 
-const GROUPS: &str = "primitive front IPaddr2 params ip=192.0.2.1 cidr_netmask=24
-    primitive back IPaddr2 params ip=192.0.2.2 cidr_netmask=24
+const GROUPS: &str = "primitive front IPaddr2 params ip=192.0.2.1
+    primitive back IPaddr2 params ip=192.0.2.2
     primitive app ocf:vendor:app
     group shop back app";
 
@@ -31,19 +31,10 @@ fn group_that_no_gate_covers_is_named_unless_every_node_has_a_fence_device() {
 }
 
 #[test]
-fn groups_that_qualify_run_without_quorum_if_the_source_needed_none() {
+fn addresses_of_keepalived_run_without_quorum_and_address_agents_need_a_tiebreaker() {
     let pair = imported(KEEPALIVED);
     assert!(pair.file.contains("without_quorum = \"run\"") && !requires(&pair, "needs a tiebreaker"));
-    assert!(!two_nodes(GROUPS).file.contains("without_quorum"));
-    let ignoring = format!("{GROUPS}\nproperty no-quorum-policy=ignore");
-    let mixed = two_nodes(&ignoring);
-    assert!(requires(&mixed, "on both sides: front;") && requires(&mixed, "needs a tiebreaker"));
-    for constraint in
-        ["colocation c inf: front shop", "colocation c inf: shop front", "order o Mandatory: shop front"]
-    {
-        assert!(
-            !two_nodes(&format!("{ignoring}\n{constraint}")).file.contains("without_quorum ="),
-            "{constraint}"
-        );
-    }
+    assert!(requires(&pair, "on both sides"));
+    let agents = two_nodes(&format!("{GROUPS}\nproperty no-quorum-policy=ignore"));
+    assert!(!agents.file.contains("without_quorum =") && requires(&agents, "needs a tiebreaker"));
 }

@@ -78,7 +78,8 @@ impl<'c> Translation<'c> {
                 ("no-quorum-policy", _) => {
                     self.report.differs(
                         &origin,
-                        "only groups with `without_quorum` run without quorum; add a tiebreaker to a two-node cluster with others",
+                        "a node without quorum stops its groups; add a tiebreaker to a two-node cluster, or give each stateless \
+                         group an `ip-address` and `without_quorum`",
                     );
                 }
                 ("shutdown-lock", _) if properties.flag(name) != Some(true) => self.report.same(&origin),
