@@ -26,6 +26,7 @@ enum Marker {
 /// Debian and Ubuntu have all these packages in their main archive (libfaketime in Ubuntu's universe).
 /// Programs of every installation (`sh`, `find`, `setsid`) are not listed.
 const PACKAGES: &[(&str, Marker)] = &[
+    ("acl", Marker::Program("setfacl")),
     ("afl++", Marker::Program("afl-fuzz")),
     ("age", Marker::Program("age-keygen")),
     ("aide", Marker::Program("aide")),
@@ -123,6 +124,7 @@ const PACKAGES: &[(&str, Marker)] = &[
     ("secilc", Marker::Program("secilc")),
     ("sg3-utils", Marker::Program("sg_persist")),
     ("smbclient", Marker::Program("smbclient")),
+    ("sqlite3", Marker::Program("sqlite3")),
     ("squid", Marker::Program("squid")),
     ("strace", Marker::Program("strace")),
     ("systemd", Marker::Program("systemctl")),

@@ -61,6 +61,7 @@ pub(super) static PARTS: &[Part] = &[
     modules_part("postgresql-other", "postgresql"),
     modules_part("e2e-containers", "container virtual_machines"),
     modules_part("e2e-disks", "drbd file_servers reservation_fence shared_disks watchdog"),
+    modules_part("e2e-volumes", "volumes"),
     modules_part("e2e-observation", "drills observation"),
     modules_part("e2e-files", "bundles components group_files guard os_update rollouts rpm_guard tracking"),
     modules_part(
@@ -100,6 +101,7 @@ pub(super) static PARTS: &[Part] = &[
     chaos_part("chaos-nftables", "process --gate nftables"),
     chaos_part("chaos-own-kernels", "postgresql --topology witness --own-kernels --steps 30"),
     chaos_part("chaos-drbd", "drbd --steps 30"),
+    chaos_part("chaos-mariadb", "mariadb --steps 30"),
     chaos_part("chaos-shared-disk", "shared-disk --steps 30"),
     chaos_part("chaos-container", "container --steps 30"),
     debian_13_part(

@@ -4,7 +4,7 @@ use model::desired::{Exclusive, ExclusiveClaim, ResourceSpec, Value, normalize_p
 use std::collections::BTreeSet;
 
 /// The parameters of built-in types and OCF agents that name the data of a database.
-const DATA_PARAMETERS: [&str; 4] = ["data_directory", "datadir", "drbd_resource", "pgdata"];
+const DATA_PARAMETERS: [&str; 5] = ["data_directory", "datadir", "drbd_resource", "pgdata", "volume_name"];
 
 /// The options with which database programs take their data directory.
 const DATA_OPTIONS: [&str; 7] =

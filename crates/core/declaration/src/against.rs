@@ -113,7 +113,9 @@ pub fn check_protocol(parsed: &Parsed, version: u32) -> Vec<Diagnostic> {
             findings.error(&parsed.cluster_span, upgrade_message(subject, 3));
         }
     }
-    for (subject, required) in spec.groups.iter().flat_map(protocol_requirements) {
+    for (subject, required) in
+        spec.groups.iter().filter(|group| !group.is_volume_replicas()).flat_map(protocol_requirements)
+    {
         if required > version {
             findings.error(&parsed.cluster_span, upgrade_message(&subject, required));
         }

@@ -24,6 +24,7 @@ mod rules;
 mod together;
 mod turns;
 mod volume_groups;
+mod volumes;
 mod without_quorum;
 
 use crate::findings::Findings;
@@ -83,6 +84,7 @@ fn check_groups(
     files::check(groups, findings);
     migration::check(groups, findings);
     volume_groups::check(groups, findings);
+    volumes::check(groups, findings);
     without_quorum::check(groups, findings);
     rules::check(groups, nodes, checks, findings);
     addresses::check(groups, findings);

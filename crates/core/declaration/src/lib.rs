@@ -44,6 +44,7 @@ mod syntax;
 mod types;
 mod unchecked;
 mod value;
+mod volumes;
 
 #[cfg(test)]
 use test_support::golden;

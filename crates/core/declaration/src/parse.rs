@@ -9,6 +9,7 @@ use crate::nesting::find_excessive_nesting;
 use crate::place::{Located, Span};
 use crate::read::{self, LocatedAgent, LocatedGroup, LocatedNode, LocatedType, Section};
 use crate::syntax::{SyntaxDiagnosis, diagnose};
+use crate::volumes::add_replica_groups;
 use model::desired::{ClusterSpec, GroupSpec, TypeSpec, Value};
 use model::{AbsolutePath, ClusterName, GroupName, NodeName, TypeName};
 use std::collections::BTreeSet;
@@ -156,12 +157,13 @@ fn read_document(text: &str, table: &DeTable<'_>, findings: &mut Findings<'_>) -
     let roles = groups.iter().filter_map(LocatedRoles::from_group).collect();
     let synchronous_replicas = read::find_synchronous_replicas(&groups);
     let (cluster, types) = (cluster?, types.into_iter().map(name_and_library).collect::<Option<Vec<_>>>()?);
+    let groups = groups.into_iter().map(|group| group.spec).collect::<Option<_>>()?;
     let spec = ClusterSpec {
         one_at_a_time: cluster.one_at_a_time.iter().map(|list| names(list)).collect(),
         initial_attributes: initial_attributes(&cluster.initial_attributes, &nodes),
         nodes: nodes.into_iter().map(|node| node.spec).collect(),
         types: types.iter().map(type_spec).collect(),
-        groups: keep_apart(groups.into_iter().map(|group| group.spec).collect::<Option<_>>()?, &apart),
+        groups: add_replica_groups(keep_apart(groups, &apart)),
         notify,
         checks,
         ..cluster.settings

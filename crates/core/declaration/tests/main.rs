@@ -13,3 +13,4 @@ mod renames;
 mod secrets_and_webhooks;
 mod stored;
 mod syntax;
+mod volumes;

@@ -9,6 +9,7 @@ mod progress;
 #[cfg(test)]
 mod tests;
 mod view;
+pub mod volumes;
 
 pub use progress::{Progress, ProgressQuery, ProgressTracker, Stage};
 pub use view::{describe_moves_to_data, describe_outages, follow_edit_in_view};

@@ -508,6 +508,12 @@ impl ExecutorInputs<'_> {
         let copy = record.ownerships.get(&node);
         let generation = copy.map_or(Generation(0), |copy| copy.generation);
         if step.action == Action::Promote && copy.is_some_and(|copy| !copy.primary) {
+            // The database would reject the request, and its repetition would be delayed.
+            let limit =
+                self.state.spec.group(&step.group)?.policy.clones.map_or(0, |it| it.primaries as usize);
+            if record.ownerships.values().filter(|other| other.primary).count() >= limit {
+                return None;
+            }
             let group = step.group.clone();
             return Some((key, Dispatch::SetPrimary { group, node, generation, primary: true }));
         }

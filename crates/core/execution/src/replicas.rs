@@ -7,10 +7,11 @@ mod reads;
 
 use crate::order::{InstanceReport, Reports};
 use crate::overview::node_name;
+use model::catalogue::VolumeRole;
 use model::desired::{GroupSpec, ReplicaTracking};
 use model::stored::{ClusterState, ReplicaRecord, ReplicationReport, ReplicationState, SourceState};
 use model::{NodeId, NodeName};
-use planner::{GroupView, ReadObstacle, State};
+use planner::{Degree, GroupView, NotReady, ReadObstacle, State};
 use replication::eligibility::{Candidate, Veto, check_candidate, rank_stale_replicas};
 use replication::record::{RecordError, check_node};
 use std::collections::BTreeMap;
@@ -29,8 +30,29 @@ pub fn possible_owners(state: &ClusterState, spec: &GroupSpec) -> Vec<NodeId> {
     let may_own = |name: &NodeName| spec.possible_owners.is_empty() || spec.possible_owners.contains(name);
     let mut nodes: Vec<_> =
         state.nodes.iter().filter(|(_, node)| node.confirmed && may_own(&node.name)).collect();
+    if spec.is_volume_replicas() {
+        // A node that joins later gets a replica only when one of the first two is evicted.
+        let record = state.replicas.get(&spec.name);
+        nodes.sort_by_key(|(id, _)| !record.is_some_and(|record| record.in_sync.contains(id)));
+        nodes.truncate(2);
+    }
     nodes.sort_by_key(|(_, node)| preference_rank(spec, &node.name));
     nodes.into_iter().map(|(id, _)| *id).collect()
+}
+
+/// The volumes for which `node` is a possible owner, but not one of the two that keep the replicas.
+pub(crate) fn list_foreign_volumes(state: &ClusterState, node: NodeId) -> impl Iterator<Item = NotReady> {
+    let clones =
+        state.spec.groups.iter().filter(|spec| spec.has_primaries() && spec.possible_owners.is_empty());
+    clones.filter_map(move |spec| {
+        let replica = spec.volume_resource(VolumeRole::Replica)?;
+        (!possible_owners(state, spec).contains(&node)).then(|| NotReady {
+            kind: replica.kind.clone(),
+            resource: Some(format!("{}/{}", spec.name, replica.name)),
+            reason: "two other nodes keep the replicas; choose two with `possible_owners`".to_owned(),
+            degree: Degree::Unable,
+        })
+    })
 }
 
 fn preference_rank(spec: &GroupSpec, node: &NodeName) -> i32 {

@@ -16,6 +16,7 @@ mod postgresql_checks;
 mod programs;
 mod replica_facts;
 mod units;
+mod volumes;
 
 pub use agents::{AgentName, DRBD_AGENT};
 pub use built_in::{CONTAINER, LOAD_BALANCER_PROBE, POSTGRESQL};
@@ -29,6 +30,7 @@ pub use parameter::{Kind, OnChange, Parameter};
 pub use parameter_check::{GivenParameters, ParameterCheck, ParameterError, excerpt};
 pub use programs::ProgramName;
 pub use replica_facts::{FindRestartSettings, ReplicaFacts, ReplicatedDevices, RestartSettings};
+pub use volumes::{VOLUME_REPLICA, VolumeRole};
 
 use crate::TypeName;
 use serde::Serialize;
@@ -57,7 +59,7 @@ pub fn types() -> &'static [ResourceType] {
 
 /// Returns the built-in type with this name.
 pub fn resource_type(name: &str) -> Option<&'static ResourceType> {
-    types().iter().find(|known| known.name == name)
+    types().iter().chain([&VOLUME_REPLICA]).find(|known| known.name == name)
 }
 
 /// Names the built-in types that have a property, for a message: `` `a` or `b` ``.
@@ -144,7 +146,7 @@ mod tests {
         let database = [facts.data_directory, synchronous_count, synchronous_strict, outside_source];
         let others = [claim, program, nfs, facts.listen, facts.port.map(|port| port.parameter)];
         let mut keys: Vec<_> = storage.into_iter().chain(database).chain(others).flatten().collect();
-        keys.extend(facts.shared_directories);
+        keys.extend(facts.shared_directories.iter().chain(&facts.other_mount_points));
         keys.extend(facts.prerequisites.iter().map(|(key, _)| *key));
         keys.extend(facts.tls.iter().flat_map(|tls| [tls.url, tls.ca_file, tls.verify]));
         if let Some(AddressParameters { address, interface, routes, virtual_mac, routed }) = facts.virtual_ip

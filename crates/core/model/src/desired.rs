@@ -34,6 +34,7 @@ mod secret_reference;
 mod storage_access;
 mod viewers;
 mod virtual_mac;
+mod volume;
 mod volume_groups;
 mod without_quorum;
 
@@ -69,6 +70,7 @@ pub use rule::{Condition, Date, Day, Effect, ParseConditionError, ParseDateError
 pub use secret_reference::{PLACEMENT_PARAMETERS, SecretReference, SecretUser, TextOrSecret};
 pub use storage_access::{StorageAccess, UnsafeGate};
 pub use virtual_mac::{ParseMacError, VirtualMac};
+pub use volume::{Backing, VolumeSettings};
 pub use volume_groups::logical_volume_name;
 pub use without_quorum::{OnLinkAddress, QuorumNeed, WithoutQuorum};
 

@@ -32,7 +32,7 @@ pub use ids::{
 pub use moment::Moment;
 pub use names::{
     ClusterName, CredentialName, FailureDomain, GroupName, HookName, NodeName, ResourceName, SecretName,
-    TypeName,
+    TypeName, VolumeName,
 };
 pub use secret::Secret;
 pub use secret_mask::SecretMask;

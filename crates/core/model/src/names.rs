@@ -127,6 +127,10 @@ macro_rules! name {
 }
 
 name!(
+    /// The name that identifies the data of a replicated volume.
+    VolumeName, "volume name", is_word, WORD_RULE
+);
+name!(
     /// The name of a node. It must be a DNS label because it is used as one in the node's certificate.
     NodeName, "node name", is_label, LABEL_RULE
 );

@@ -55,20 +55,20 @@ impl Request {
     /// Changes `view` as the request would. The caller checks that the subject exists and that the request is allowed.
     pub fn apply(&self, spec: &ClusterSpec, view: &mut View) {
         match self {
-            Self::Move(group, to) => request_move(group_mut(view, group), to),
-            Self::Promote(group, on) => assume_promotable(group_mut(view, group), on),
-            Self::Online(group) => {
-                let known = group_mut(view, group);
-                known.wanted_offline = false;
-                if !known.failures.is_empty() || !known.failovers.is_empty() {
-                    clear_failures(view, group, None);
-                }
+            Self::Move(group, to) => {
+                with_replicas(spec, group).for_each(|it| request_move(group_mut(view, it), to))
             }
+            Self::Promote(group, on) => {
+                with_replicas(spec, group).take(1).for_each(|it| assume_promotable(group_mut(view, it), on));
+            }
+            Self::Online(group) => request_online(view, group),
             Self::Offline(group) => {
                 let known = group_mut(view, group);
                 (known.wanted_offline, known.move_target) = (true, None);
             }
-            Self::BeginMaintenance(Some(group)) => group_mut(view, group).maintenance = true,
+            Self::BeginMaintenance(Some(group)) => {
+                with_replicas(spec, group).for_each(|it| group_mut(view, it).maintenance = true);
+            }
             Self::BeginMaintenance(None) => {
                 spec.groups.iter().for_each(|group| group_mut(view, &group.name).maintenance = true);
             }
@@ -144,8 +144,21 @@ fn is_serving(group: &GroupSpec, view: &View) -> bool {
     view.groups.get(&group.name).is_some_and(|known| known.instances.iter().any(serves))
 }
 
+/// The group of the replicas if the group has a volume, then the group itself.
+fn with_replicas<'s>(spec: &'s ClusterSpec, group: &'s GroupName) -> impl Iterator<Item = &'s GroupName> {
+    spec.volume_replicas_of(group).map(|replicas| &replicas.name).into_iter().chain([group])
+}
+
 fn group_mut<'v>(view: &'v mut View, group: &GroupName) -> &'v mut GroupView {
     view.groups.entry(group.clone()).or_default()
+}
+
+fn request_online(view: &mut View, group: &GroupName) {
+    let known = group_mut(view, group);
+    known.wanted_offline = false;
+    if !known.failures.is_empty() || !known.failovers.is_empty() {
+        clear_failures(view, group, None);
+    }
 }
 
 /// If the replica on `to` is streaming, the primary will add it to the in-sync set.

@@ -65,7 +65,15 @@ impl Instance {
             supervisor: Supervisor::new(role, true),
             role,
             now: Moment::default(),
-            view: ReplicationView { me: ME, record, designated: primary, peers, is_frozen: false, password },
+            view: ReplicationView {
+                me: ME,
+                addresses: Vec::new(),
+                record,
+                designated: primary,
+                peers,
+                is_frozen: false,
+                password,
+            },
             vitals: Vitals {
                 probe: Probe::Passed,
                 peers: [(OTHER, Serving::Yes)].into(),

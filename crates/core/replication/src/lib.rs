@@ -9,9 +9,11 @@
 //! * [`selection`]: which replicas the primary wants in the set.
 //! * [`eligibility`]: which instances the leader may promote, and why the others may not be.
 //! * [`repair`]: what a replica must do before it follows the primary.
+//! * [`volume`]: the next step of a replica of a replicated volume.
 
 pub mod eligibility;
 pub mod record;
 pub mod repair;
 pub mod selection;
 pub mod sync_set;
+pub mod volume;

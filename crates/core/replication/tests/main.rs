@@ -2,3 +2,4 @@
 
 mod model;
 mod rules;
+mod volume_model;

@@ -40,6 +40,7 @@ pub mod replication;
 pub mod reservation;
 pub mod unit_note;
 pub mod verb;
+pub mod volume;
 
 #[cfg(test)]
 use test_support::golden;

@@ -18,6 +18,9 @@ pub fn attribute_name(subject: &str, group: &GroupName) -> String {
 pub struct ReplicationView {
     /// This node.
     pub me: NodeId,
+    /// Its own address in each network. Since protocol 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<IpAddr>,
     /// The record as this node has applied it. A request was committed if its token appears here.
     pub record: ReplicaRecord,
     /// The node that is designated as primary.

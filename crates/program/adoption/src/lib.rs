@@ -28,12 +28,21 @@ impl AdoptionError {
     }
 }
 
+/// The wish for a replicated volume with the state of the services.
+#[derive(Debug)]
+pub struct VolumeRequest {
+    pub size: model::desired::ByteSize,
+    /// This node, if its name is known.
+    pub source: Option<model::NodeName>,
+}
+
 /// Writes the group for these units of this machine, which start in the given order. It begins with an empty line, so that
 /// it can be appended to a cluster configuration.
 pub fn propose_group(
     units: &[String],
     address: VirtualIp,
     name: Option<&GroupName>,
+    volume: Option<&VolumeRequest>,
 ) -> Result<String, AdoptionError> {
     let mut services: Vec<inspection::Service> = Vec::new();
     for unit in units {
@@ -44,5 +53,9 @@ pub fn propose_group(
         }
     }
     address.check_against_node()?;
-    Ok(proposal::render_group(name, address, &services))
+    if volume.is_some() && services.iter().all(|service| service.state_dirs.is_empty()) {
+        let next = "omit --volume, and add a `replicated-volume` for the data directory yourself";
+        return Err(AdoptionError::new("cannot propose a volume".to_owned(), "no state was found", next));
+    }
+    Ok(proposal::render_group(name, address, &services, volume))
 }

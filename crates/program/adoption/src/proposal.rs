@@ -1,7 +1,7 @@
 //! Writes the commented group for inspected services.
 
-use super::VirtualIp;
 use super::inspection::Service;
+use super::{VirtualIp, VolumeRequest};
 
 use model::GroupName;
 use model::catalogue::ProgramName;
@@ -15,12 +15,17 @@ const COMMENT_WIDTH: usize = 98;
 /// Leaves room for a suffix within the length limit of a name.
 const NAME_CHARS_MAX: usize = 40;
 
-pub(super) fn render_group(name: Option<&GroupName>, address: VirtualIp, services: &[Service]) -> String {
+pub(super) fn render_group(
+    name: Option<&GroupName>,
+    address: VirtualIp,
+    services: &[Service],
+    volume: Option<&VolumeRequest>,
+) -> String {
     let names = select_resource_names(services);
     let group = name.map(ToString::to_string).or_else(|| names.last().cloned()).unwrap_or_default();
     let mut text = format!("\n[[group]]\nname = {}\n", quote_text(&group));
     text += &render_files(&group, services);
-    text += &render_state(services);
+    text.extend(volume.is_none().then(|| render_state(services)));
     text += &render_clone_advice(services);
     let VirtualIp { ip, prefix_len } = address;
     text += &format!(
@@ -36,12 +41,31 @@ pub(super) fn render_group(name: Option<&GroupName>, address: VirtualIp, service
         text += &render_health_check(service, name, ip);
         previous = name;
     }
+    text + &volume.map(|volume| render_volume(volume, services)).unwrap_or_default()
+}
+
+/// The last section of the group, so that further keys can be appended to it.
+fn render_volume(volume: &VolumeRequest, services: &[Service]) -> String {
+    let all = || services.iter().flat_map(|service| &service.state_dirs);
+    let mut dirs: BTreeSet<&PathBuf> =
+        all().filter(|dir| !all().any(|outer| outer != *dir && dir.starts_with(outer))).collect();
+    let Some(first) = dirs.pop_first() else { return String::new() };
+    let mut text = format!(
+        "\n{}[[group.resource]]\nname = \"volume\"\ntype = \"replicated-volume\"\nmount_point = {}\nsize = \"{}MiB\"\n",
+        to_comment(
+            "`apply` stops the service, and copies its state into this volume. Both nodes need drbd-utils."
+        ),
+        quote_text(&first.to_string_lossy()),
+        volume.size.0.div_ceil(1 << 20)
+    );
+    text.extend((!dirs.is_empty()).then(|| format!("other_directories = {}\n", quote_paths(dirs))));
+    text.extend(volume.source.as_ref().map(|source| format!("source = \"{source}\"\n")));
     text
 }
 
 /// Distinct names that are derived from those of the units.
 fn select_resource_names(services: &[Service]) -> Vec<String> {
-    let mut taken = BTreeSet::from(["ip".to_owned()]);
+    let mut taken = BTreeSet::from(["ip", "volume"].map(str::to_owned));
     let select = |service: &Service| {
         let stem = service.unit.trim_end_matches(".service").to_ascii_lowercase();
         let words: Vec<&str> =
@@ -83,12 +107,12 @@ fn render_state(services: &[Service]) -> String {
     let list = dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ");
     if services.iter().any(|service| ProgramName(&service.unit).is_database()) {
         return to_comment(&format!(
-            "There is state in {list}. A database stays on the node with its data. For a failover, put the data on a \
-             shared disk or on DRBD and add that resource to this group, or run the database as a replicated clone."
+            "There is state in {list}. A database stays on the node with its data. For a failover, replicate the data: \
+             repeat `steadfast adopt` with `--volume SIZE`, which adds a `replicated-volume`."
         ));
     }
     to_comment(&format!("There is state in {list}. A move or a takeover leaves it behind. Choose one:"))
-        + "#  * Put it on a shared disk or on DRBD, and add that resource to this group.\n\
+        + "#  * Replicate it: repeat `steadfast adopt` with `--volume SIZE`, which adds a `replicated-volume`.\n\
            #  * Keep the group on this node: possible_owners = [\"NODE\"]\n"
         + &format!("#  * Accept its loss: disposable = {}\n", escape_invisible(&quote_paths(dirs)))
 }
@@ -203,7 +227,7 @@ mod tests {
 
     /// The values of a key in the proposed resources.
     fn list_values(services: &[Service], key: &str) -> Vec<String> {
-        let file: toml::Table = render_group(None, ADDRESS, services).parse().unwrap();
+        let file: toml::Table = render_group(None, ADDRESS, services, None).parse().unwrap();
         assert_eq!(file.keys().collect::<Vec<_>>(), ["group"]);
         let resources = file["group"][0]["resource"].as_array().unwrap().iter();
         resources.filter_map(|resource| Some(resource.get(key)?.as_str()?.to_owned())).collect()
@@ -229,9 +253,23 @@ mod tests {
     fn disposable_is_not_offered_for_a_database_which_stays_with_its_data_anyway() {
         let offers_key = |unit| {
             let service = Service { state_dirs: ["/var/lib/a".into()].into(), ..service(unit, &[]) };
-            render_group(None, ADDRESS, &[service]).contains("disposable")
+            render_group(None, ADDRESS, &[service], None).contains("disposable")
         };
         assert!(offers_key("mosquitto.service") && !offers_key("redis-server.service"));
+    }
+
+    #[test]
+    fn volume_has_the_outermost_state_directories() {
+        let state_dirs = ["/var/lib/a", "/var/lib/a/b", "/var/spool/a"].map(PathBuf::from).into();
+        let volume = VolumeRequest { size: "1G".parse().unwrap(), source: "n1".parse().ok() };
+        let text = render_group(
+            None,
+            ADDRESS,
+            &[Service { state_dirs, ..service("a.service", &[]) }],
+            Some(&volume),
+        );
+        let keys = "mount_point = '/var/lib/a'\nsize = '1024MiB'\nother_directories = ['/var/spool/a']\nsource = 'n1'\n";
+        assert!(text.replace('"', "'").ends_with(keys) && !text.contains("leaves it behind"), "{text}");
     }
 
     #[test]

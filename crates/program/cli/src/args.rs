@@ -3,7 +3,7 @@
 use crate::commands::{
     apply, attribute, baseline, bundle, check, cluster, completion, component, credential, demo, doctor,
     events, explain, files, group, guard, import, init, join, maintenance, man, node, notify, plan, preview,
-    quorum, repair, resource, rollout, secret, session, status, token, types,
+    quorum, repair, resource, rollout, secret, session, status, token, types, volume,
 };
 use crate::exit::Exit;
 use crate::settings::Global;
@@ -120,6 +120,9 @@ pub(crate) enum Command {
     /// List and end web console sessions
     #[command(subcommand)]
     Session(session::Command),
+    /// List, export and delete the replicas of volumes on this machine
+    #[command(subcommand)]
+    Volume(volume::Command),
     /// Handlers that DRBD calls (see docs/drbd.md)
     #[command(subcommand, hide = true)]
     Drbd(crate::commands::drbd::DrbdHandler),

@@ -54,6 +54,7 @@ pub(crate) mod status;
 pub(crate) mod token;
 pub(crate) mod types;
 mod update_os;
+pub(crate) mod volume;
 mod waiting;
 mod watch;
 mod working_dir;
@@ -99,8 +100,9 @@ async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit
         Command::Plan(args) => plan::run(&args, context).await,
         Command::Preview(args) => preview::run(args, context).await,
         Command::Session(command) => session::run(command, context).await,
+        Command::Volume(command) => volume::run(command, context).await,
         Command::Import(args) => import::run(&args, context),
-        Command::Adopt(args) => adopt::run(&args, context),
+        Command::Adopt(args) => adopt::run(&args, context).await,
         Command::Attribute(command) => attribute::run(command, context).await,
         Command::Secret(command) => secret::run(command, context).await,
         Command::Files(command) => files::run(command, context).await,

@@ -26,7 +26,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "drill", "plan", "preview",
         ],
     ),
-    ("Operate", &["group", "resource", "node", "maintenance", "cluster", "backup", "restore"]),
+    ("Operate", &["group", "resource", "volume", "node", "maintenance", "cluster", "backup", "restore"]),
     ("Manage components", &["component", "baseline", "repair", "bundle", "rollout", "guard"]),
     ("Control access", &["credential", "session"]),
     ("Get help", &["completion", "man"]),

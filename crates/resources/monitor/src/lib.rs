@@ -35,8 +35,8 @@ use test_support::golden;
 
 pub use session::serve;
 pub use types::Registry;
+pub use types::drbd::handlers as drbd_handlers;
 pub use types::load_balancer_probe::responder::run_probe_responder_if_requested;
-pub use types::ocf::drbd::handlers as drbd_handlers;
 
 use std::os::fd::AsFd;
 use std::process::ExitCode;

@@ -1,7 +1,9 @@
 //! The resource types that the monitor supports, one module per type.
 
+mod attributes;
 mod connect;
 mod container;
+pub(crate) mod drbd;
 mod dummy;
 mod file_share;
 mod health_check;
@@ -16,6 +18,7 @@ mod port;
 mod postgresql;
 mod process;
 mod record_channel;
+mod replicated_volume;
 mod reservation_fence;
 pub(crate) mod reserved_address;
 mod server;
@@ -24,6 +27,7 @@ mod web_site;
 
 use crate::kind::{ResourceType, TypeFamily};
 use model::TypeName;
+use model::catalogue::VOLUME_REPLICA;
 use resource_api::message::TypeAvailability;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,6 +53,8 @@ impl Registry {
             ("postgresql", Arc::new(postgresql::Postgresql::default())),
             ("process", Arc::new(process::Process::default())),
             ("health-check", Arc::new(health_check::HealthCheck)),
+            ("replicated-volume", Arc::new(replicated_volume::ReplicatedVolume)),
+            (VOLUME_REPLICA.name, Arc::new(replicated_volume::VolumeReplica)),
             ("web-site", Arc::new(web_site::WebSite::default())),
         ])
         .with_family("ocf", Arc::new(ocf::Ocf::for_this_machine()))

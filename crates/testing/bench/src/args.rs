@@ -102,6 +102,8 @@ pub(crate) enum FigureGroup {
     SharedStorage,
     /// Time from a power loss until a reserved disk is taken over; requires user-mode Linux and open-iscsi
     Reservation,
+    /// Takeover and synced writes of a replicated volume, beside Pacemaker; requires user-mode Linux and drbd-utils
+    Volume,
     /// Fencing overhead, excluding the run time of the fence agent
     Fence,
     /// Check that a virtual IP never has two owners
@@ -177,6 +179,7 @@ impl FigureGroup {
             Self::Publish => "Publishing files",
             Self::Container => "Container failover",
             Self::Reservation => "Failover with a reserved disk",
+            Self::Volume => "A replicated volume",
             Self::SharedStorage => "Failover with shared storage",
             Self::Fence => "Failover with fencing",
             Self::TwoOwners => "Split brain",

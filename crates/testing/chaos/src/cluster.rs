@@ -229,12 +229,18 @@ impl<'lab> Cluster<'lab> {
         self.systemctl(member, "start --no-block").map(drop).context(format!("start the daemon on {member}"))
     }
 
-    /// Fills or frees the disk of a member's `data_dir`. The outer error is the test's.
+    /// Fills or frees the disks of a member's `data_dir` and volumes. The outer error is the test's.
     pub(crate) fn set_disk_full(
         &self,
         member: HostId,
         is_full: bool,
     ) -> Result<Result<String, CommandError>, Error> {
+        if self.workload.storage == Some(Storage::Volume)
+            && !self.topology.is_witness(member)
+            && let Err(error) = self.shell(member, &crate::storage::fill_command(is_full))
+        {
+            return Ok(Err(error));
+        }
         self.data_disks[member.index()].set_full(self, member, is_full)
     }
 

@@ -13,6 +13,7 @@ mod consumers;
 mod data_disk;
 mod database_fault;
 mod error;
+mod mariadb;
 mod names;
 mod oracle;
 mod postgresql;
@@ -96,8 +97,11 @@ impl Args {
         line: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
         let args = Self::try_parse_from(line)?;
-        if args.workload.storage == Some(Storage::Drbd) && args.topology() != Topology::Witness {
-            let message = "the workload drbd has two nodes; use --topology witness\n";
+        if matches!(args.workload.storage, Some(Storage::Drbd | Storage::Volume))
+            && args.topology() != Topology::Witness
+        {
+            let message =
+                format!("the workload {} has two nodes; use --topology witness\n", args.workload.name);
             return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, message));
         }
         if args.gate == Gate::Nftables && (args.own_kernels || !args.workload.is_stateless()) {
@@ -114,7 +118,9 @@ impl Args {
 
     /// The faults of a database need its consumers, and those need a directory that all hosts share.
     fn faults(&self) -> Faults {
-        if self.workload.name == "postgresql" && !self.own_kernels {
+        if self.workload.storage == Some(Storage::Volume) {
+            Faults::WithVolume
+        } else if self.workload.name == "postgresql" && !self.own_kernels {
             Faults::WithDatabase
         } else {
             Faults::General

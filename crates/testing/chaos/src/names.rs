@@ -9,6 +9,9 @@ use crate::workload::Workload;
 
 const SUFFIX: &str = "-r";
 
+/// Follows the name of a group in the name of the replicas of its volume.
+pub(crate) const VOLUME_SUFFIX: &str = ".volume";
+
 /// The part of the workload that a step renames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rename {
@@ -75,9 +78,12 @@ impl Names {
 }
 
 /// The name in the example.
-pub(crate) fn original(name: &str) -> &str {
+pub(crate) fn original(name: &str) -> String {
+    if let Some(service) = name.strip_suffix(VOLUME_SUFFIX) {
+        return original(service) + VOLUME_SUFFIX;
+    }
     let renamed = name.rsplit_once(SUFFIX).filter(|(_, step)| step.parse::<u32>().is_ok());
-    renamed.map_or(name, |(original, _)| original)
+    renamed.map_or(name, |(original, _)| original).to_owned()
 }
 
 impl fmt::Display for Rename {
@@ -135,8 +141,8 @@ mod tests {
     #[test]
     fn original_name_lacks_only_the_suffix() {
         assert_eq!(
-            ["web-r12", "db-address-r3", "web", "db-replica"].map(original),
-            ["web", "db-address", "web", "db-replica"]
+            ["web-r12", "db-address-r3", "web", "db-replica", "db-r4.volume"].map(original),
+            ["web", "db-address", "web", "db-replica", "db.volume"]
         );
     }
 }

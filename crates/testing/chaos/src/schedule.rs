@@ -29,12 +29,17 @@ const SETTLE_PERCENT: u64 = 65;
 /// The probability, in percent, of a fault of the database while no condition is active. 100 steps then have about ten.
 const DATABASE_PERCENT: u64 = 30;
 
+/// The probability, in percent, of memory pressure while no condition is active.
+const PRESSURE_PERCENT: u64 = 12;
+
 /// The faults that a schedule draws from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Faults {
     General,
     /// Also those of a PostgreSQL database and its archive.
     WithDatabase,
+    /// Also memory pressure on the loop device of a volume.
+    WithVolume,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +73,7 @@ pub(crate) enum Action {
     /// Ends the condition that the step with this number began.
     End(u32),
     KillService,
+    PressMemory(Role),
     KillDaemon(Role),
     RestartDaemon(Role),
     Reboot(Role),
@@ -129,6 +135,8 @@ pub(crate) fn generate(seed: u64, count: u32, faults: Faults) -> Vec<Step> {
             let action;
             (action, follow_up) = unused_database_faults.remove(random.0.index(unused_database_faults.len()));
             action
+        } else if faults == Faults::WithVolume && active.is_empty() && random.0.percent(PRESSURE_PERCENT) {
+            Action::PressMemory(random.role())
         } else if random.0.percent(END_PERCENT[active.len()]) {
             Action::End(active.remove(random.0.index(active.len())).0)
         } else {

@@ -4,17 +4,36 @@ use lab::{LOCAL_DISK, San};
 
 use crate::cluster::Cluster;
 use crate::error::{Context as _, Error};
+use crate::mariadb::CREATE_DATABASE;
 use crate::record_file::FILE_NAME;
 use crate::topology::{HostId, MEMBERS, STORAGE_HOST};
 use crate::workload::Workload;
 
-/// Where the file system with the records is. The nodes need their own kernels for both kinds.
+const VOLUMES_DIR: &str = "/var/lib/steadfast-volumes";
+
+/// Takes all but 48 MiB of the available memory, and writes more than that to the volume if it is mounted.
+pub(crate) const PRESS_MEMORY: &str = "mkdir -p /run/hog; mount -t tmpfs -o size=100% hog /run/hog
+    trap 'umount /run/hog; rm -f /var/lib/mysql/pressure' EXIT
+    fallocate -l $(($(awk '/MemAvailable/ {print $2}' /proc/meminfo) - 49152))K /run/hog/memory
+    for round in 1 2 3 4; do dd if=/dev/zero of=/var/lib/mysql/pressure bs=1M count=16 conv=fsync; done";
+
+/// A shell command that fills or frees the file system with the backing files.
+pub(crate) fn fill_command(is_full: bool) -> String {
+    match is_full {
+        true => format!("! fallocate -l 2G {VOLUMES_DIR}/.filler"),
+        false => format!("rm -f {VOLUMES_DIR}/.filler; sync {VOLUMES_DIR}"),
+    }
+}
+
+/// Where the file system with the records is. The nodes need their own kernels for all kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Storage {
     /// `examples/drbd`, on a disk of each node. The nodes have a watchdog.
     Drbd,
     /// `examples/shared-disk`, on an iSCSI disk with two paths. Its reservation is the only fence.
     Multipath,
+    /// A `replicated-volume` in files, on a file system of their own. The nodes have no watchdog.
+    Volume,
 }
 
 impl Storage {
@@ -37,6 +56,13 @@ impl Storage {
             nodes.iter().try_for_each(|&node| run(node, cluster.workload, &install))?;
             return run(MEMBERS[0], cluster.workload, "sh format.sh");
         }
+        if self == Self::Volume {
+            let install = format!(
+                "mkfs.ext4 -qm0 {LOCAL_DISK}; mkdir {VOLUMES_DIR}; echo {LOCAL_DISK} {VOLUMES_DIR} ext4 >>/etc/fstab
+                 mount {VOLUMES_DIR}; sh install.sh {CREATE_DATABASE}"
+            );
+            return nodes.iter().try_for_each(|&node| run(node, cluster.workload, &install));
+        }
         let disk = Workload::by_name("shared-disk").context("find the example")?;
         let san = San::serve(cluster.host(STORAGE_HOST), 1)?;
         for &node in nodes {
@@ -52,10 +78,11 @@ impl Storage {
 
     /// The host and the device of each copy of the file system, below DRBD and behind the reservation.
     pub(crate) fn copies(self, cluster: &Cluster<'_>) -> Vec<(HostId, String)> {
+        let on_nodes =
+            |path: &str| cluster.topology.nodes().iter().map(|&node| (node, path.to_owned())).collect();
         match self {
-            Self::Drbd => {
-                cluster.topology.nodes().iter().map(|&node| (node, LOCAL_DISK.to_owned())).collect()
-            }
+            Self::Drbd => on_nodes(LOCAL_DISK),
+            Self::Volume => on_nodes(&format!("{VOLUMES_DIR}/var-lib-mysql/data.img")),
             Self::Multipath => vec![(STORAGE_HOST, San::image(0))],
         }
     }
@@ -67,6 +94,13 @@ pub(crate) fn fsck_command(device: &str) -> String {
 }
 
 /// A shell command that prints the records of an unmounted file system.
-pub(crate) fn read_command(device: &str) -> String {
+pub(crate) fn read_command(storage: Storage, device: &str) -> String {
+    if storage == Storage::Volume {
+        return format!(
+            "mkdir /run/copy; debugfs -R 'rdump /data /run/copy' {device}
+             echo 'SELECT id FROM shop.records INTO OUTFILE \"/run/copy/rows\";' |
+                 mariadbd --user=root --datadir=/run/copy/data --bootstrap >&2; cat /run/copy/rows"
+        );
+    }
     format!("debugfs -R 'cat /{FILE_NAME}' {device}")
 }

@@ -28,7 +28,7 @@ static REDIS: Redis = Redis::new();
 /// Two intervals and two timeouts of the `health-check` in the examples.
 const EXAMPLE_CHECK_DETECTION: Duration = Duration::from_secs(2 * (1 + 2));
 
-static WORKLOADS: [Workload; 7] = [
+static WORKLOADS: [Workload; 8] = [
     Workload {
         name: "haproxy",
         group: "web",
@@ -92,6 +92,21 @@ static WORKLOADS: [Workload; 7] = [
         service: &RecordFile { adds_server: true },
         replication: Some(Replication { group: "data", erase_command: "drbdadm create-md --force data" }),
         storage: Some(Storage::Drbd),
+    },
+    Workload {
+        name: "mariadb",
+        group: "db",
+        units: &[],
+        kill_command: "systemctl kill --signal=KILL mariadb.service",
+        pid_command: "pgrep --newest --exact mariadbd",
+        stall_detection: None,
+        drilled_file: None,
+        service: &crate::mariadb::Mariadb,
+        replication: Some(Replication {
+            group: "db.volume",
+            erase_command: "rm -rf /var/lib/steadfast-volumes/*",
+        }),
+        storage: Some(Storage::Volume),
     },
     Workload {
         name: "shared-disk",
@@ -180,7 +195,9 @@ impl Workload {
 
     /// The group that an administrator moves or puts into maintenance mode.
     pub(crate) fn leading_group(&self) -> &'static str {
-        self.replication.as_ref().map_or(self.group, |replication| replication.group)
+        self.replication
+            .as_ref()
+            .map_or(self.group, |replication| replication.group.trim_end_matches(crate::names::VOLUME_SUFFIX))
     }
 
     /// The hosts that have every acknowledged record, according to `status`. The last one is never erased.

@@ -71,8 +71,9 @@ pub(super) fn check(groups: &[LocatedGroup], findings: &mut Findings<'_>) {
         return;
     }
     let resources = groups.iter().flat_map(|group| &group.resources);
-    let mounts: Vec<_> =
-        resources.filter_map(|it| Some((it, it.spec.as_ref()?.mounted_directory()?))).collect();
+    let mounts: Vec<_> = resources
+        .flat_map(|it| it.spec.iter().flat_map(|spec| spec.mounted_directories()).map(move |path| (it, path)))
+        .collect();
     // The paths below a directory follow it directly.
     listed.sort_by(|left, right| left.1.value.as_path().cmp(right.1.value.as_path()));
     let mut outer: Option<(&LocatedGroup, &Path)> = None;

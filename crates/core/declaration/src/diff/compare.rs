@@ -24,7 +24,8 @@ pub fn diff(old: &ClusterSpec, new: &ClusterSpec, text_differs: bool) -> Diff {
 fn diff_groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) {
     let old_by_name = super::groups_by_name(old);
     let in_new: BTreeSet<_> = new.groups.iter().map(|group| &group.name).collect();
-    for group in &new.groups {
+    // The replicas of a volume only repeat its settings.
+    for group in new.groups.iter().filter(|group| !group.is_volume_replicas()) {
         let item = Item::Group(group.name.clone());
         let before = old_by_name.get(&group.name).copied();
         match before {
@@ -42,7 +43,9 @@ fn diff_groups(old: &ClusterSpec, new: &ClusterSpec, changes: &mut Vec<Change>) 
         let name = |resource: &ResourceSpec| resource.name.clone();
         diff_objects(before, &group.resources, name, item, &RESOURCE, changes);
     }
-    for group in old.groups.iter().filter(|group| !in_new.contains(&group.name)) {
+    for group in
+        old.groups.iter().filter(|group| !in_new.contains(&group.name) && !group.is_volume_replicas())
+    {
         changes.push(removed(Item::Group(group.name.clone())));
         let resources = group.resources.iter();
         changes.extend(

@@ -160,7 +160,8 @@ fn resolve_type(
     findings: &mut Findings<'_>,
 ) -> Option<TypeName> {
     let is_known = |kind: &TypeName| {
-        kind.is_agent() || kind.unit().is_some() || kind.built_in().is_some() || registered.contains(kind)
+        let is_listed = types::types().iter().any(|known| known.name == kind.as_str());
+        kind.is_agent() || kind.unit().is_some() || is_listed || registered.contains(kind)
     };
     let kind = TypeName::new(given.value).ok().filter(is_known);
     if kind.is_none() {

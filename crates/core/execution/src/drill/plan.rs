@@ -81,7 +81,10 @@ pub fn plan_drill(cluster: &ClusterSpec, group: &GroupSpec) -> Result<DrillPlan,
     Ok(DrillPlan {
         steps,
         addresses: virtual_ips(cluster, group),
-        cluster_mounts: resources.filter_map(|it| Some(it.mounted_directory()?.to_owned())).collect(),
+        cluster_mounts: resources
+            .flat_map(ResourceSpec::mounted_directories)
+            .map(ToOwned::to_owned)
+            .collect(),
         image_store: None,
         names: Default::default(),
         files: None,

@@ -76,7 +76,7 @@ impl GroupChecks {
         }
         Self {
             resources,
-            has_disk: group.resources.iter().any(|resource| resource.mounted_directory().is_some()),
+            has_disk: group.resources.iter().any(|resource| resource.mounted_directories().next().is_some()),
             has_unknown_mounts: providers().any(provides_unknown_files),
             published: group.file_scope(),
             virtual_ips: virtual_ips(cluster, group),
@@ -103,7 +103,7 @@ impl GroupChecks {
 
 fn provides_unknown_files(resource: &ResourceSpec) -> bool {
     let is_storage = resource.storage_access() == Some(StorageAccess::Storage);
-    resource.mounted_directory().is_none()
+    resource.mounted_directories().next().is_none()
         && resource.kind.agent().map_or(is_storage, |(_, agent)| agent.provides_files())
 }
 

@@ -151,6 +151,7 @@ impl Inputs<'_> {
                 .into_iter()
                 .chain(recorded_not_ready(state, record))
                 .chain(overview::not_ready(state, reports, *id))
+                .chain(crate::replicas::list_foreign_volumes(state, *id))
                 .chain(occupied.iter().cloned())
                 .collect(),
             networks: observed.network_addresses(*id, record),

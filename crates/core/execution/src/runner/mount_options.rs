@@ -13,7 +13,7 @@ use std::path::Path;
 /// Whether `disk` accepts mount options, and holds an NFS share of the group or the state of an NFS server.
 pub(super) fn needs_dirsync(group: &GroupSpec, disk: &ResourceSpec) -> bool {
     disk.kind.facts().mount_options.is_some()
-        && disk.mounted_directory().is_some_and(|mount_point| {
+        && disk.mounted_directories().any(|mount_point| {
             group
                 .resources
                 .iter()

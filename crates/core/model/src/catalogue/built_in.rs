@@ -434,6 +434,7 @@ pub(super) static TYPES: &[ResourceType] = &[
             ..TypeFacts::UNKNOWN
         },
     },
+    super::volumes::REPLICATED_VOLUME,
     ResourceType {
         name: "web-site",
         summary: "A directory served over HTTP.",

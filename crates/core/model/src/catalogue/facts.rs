@@ -28,6 +28,10 @@ pub struct TypeFacts {
     pub claim: Option<ClaimRule>,
     /// The directory on which a resource mounts a file system.
     pub mount_point: Option<&'static str>,
+    /// The list of further directories on which it mounts parts of that file system.
+    pub other_mount_points: Option<&'static str>,
+    /// The part that a resource has in a replicated volume.
+    pub volume: Option<super::VolumeRole>,
     /// The list of mount options, to which the cluster may add.
     pub mount_options: Option<&'static str>,
     /// The device that a resource mounts. The resource needs nothing else, and provides nothing but its file system.
@@ -98,6 +102,8 @@ impl TypeFacts {
         confinement: Confinement::Unknown,
         claim: None,
         mount_point: None,
+        other_mount_points: None,
+        volume: None,
         mount_options: None,
         device: None,
         reservation: None,

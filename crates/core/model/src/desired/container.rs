@@ -210,9 +210,15 @@ impl ResourceSpec {
         items.iter().filter_map(|item| item.parse().ok())
     }
 
-    /// The mount point, if the resource mounts a file system.
-    pub fn mounted_directory(&self) -> Option<&Path> {
-        self.text_parameter(self.kind.facts().mount_point?).map(Path::new)
+    /// The directories on which the resource mounts a file system.
+    pub fn mounted_directories(&self) -> impl Iterator<Item = &Path> {
+        let facts = self.kind.facts();
+        let others = match facts.other_mount_points.and_then(|key| self.parameters.get(key)) {
+            Some(Value::List(paths)) => paths.as_slice(),
+            _ => &[],
+        };
+        let first = facts.mount_point.and_then(|key| self.text_parameter(key));
+        first.into_iter().chain(others.iter().map(String::as_str)).map(Path::new)
     }
 }
 

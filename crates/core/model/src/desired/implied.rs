@@ -62,7 +62,7 @@ impl GroupSpec {
     /// Whether `path` is on a file system that the group mounts before `resource` starts.
     pub fn mounts_before(&self, resource: &ResourceSpec, path: &std::path::Path) -> bool {
         self.resources.iter().any(|disk| {
-            disk.mounted_directory().is_some_and(|mount_point| path.starts_with(mount_point))
+            disk.mounted_directories().any(|mount_point| path.starts_with(mount_point))
                 && self.start_order().may_depend_on(resource, &disk.name)
         })
     }

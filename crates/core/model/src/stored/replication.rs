@@ -52,6 +52,13 @@ pub struct DataIdentity {
     pub format: u32,
 }
 
+impl DataIdentity {
+    /// DRBD refuses to connect unrelated data itself, so the name of the resource identifies the data set.
+    pub fn of_drbd_resource(resource: &str) -> Self {
+        Self { id: format!("drbd:{resource}"), format: 0 }
+    }
+}
+
 impl fmt::Display for DataIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "database {} (version {})", self.id, self.format)

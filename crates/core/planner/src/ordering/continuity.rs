@@ -7,6 +7,7 @@ use crate::ids::{GroupIx, IndexVec, NodeIx, ResourceIx};
 use crate::placement::{ChosenNode, Placement, is_available};
 use crate::problem::{Group, GroupTarget, Instance, Problem, is_acceptable};
 use crate::view::State;
+use model::catalogue::VolumeRole;
 use model::desired::{MultipleActivePolicy, OnFail};
 
 /// For each group: the instances that stay on their nodes, and which of their resources must be stopped.
@@ -186,8 +187,14 @@ fn retain_instance(
         _ => None,
     };
     let instance_cause = instance_restart_cause(problem, found, ix, instance);
+    // A service that kept running while its volume is mounted would write to the hidden local files.
+    let unmounted = group.resources().find(|(resource, spec)| {
+        instance.states[*resource] == State::Offline && spec.kind.facts().volume == Some(VolumeRole::Mount)
+    });
     let cause = |(resource, state): (ResourceIx, &State)| {
-        own_cause(resource, *state).or(instance_cause.filter(|_| *state != State::Offline))
+        let volume = unmounted.filter(|_| !group.resource(resource).is_address());
+        let shared = instance_cause.or(volume.map(|(volume, _)| StepCause::ResourceDependency(volume)));
+        own_cause(resource, *state).or(shared.filter(|_| *state != State::Offline))
     };
     let mut stopped = IndexVec::new(Vec::new());
     if instance.states.iter().any(|entry| cause(entry).is_some()) {

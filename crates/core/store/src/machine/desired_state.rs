@@ -94,6 +94,22 @@ pub(super) fn set_group(
     group: &GroupName,
     change: &GroupChange,
 ) -> CommandResult {
+    let accepted = change_group(state, ctx, group, change)?;
+    // The replicas of a volume move and freeze with its service, but keep replicating while that is offline.
+    let is_shared = matches!(change, GroupChange::Move(_) | GroupChange::Maintenance(_));
+    match state.spec.volume_replicas_of(group).filter(|_| is_shared).map(|spec| spec.name.clone()) {
+        Some(replicas) if accepted.changed => change_group(state, ctx, &replicas, change).and(Ok(accepted)),
+        Some(replicas) => change_group(state, ctx, &replicas, change),
+        None => Ok(accepted),
+    }
+}
+
+fn change_group(
+    state: &mut ClusterState,
+    ctx: &CommandContext,
+    group: &GroupName,
+    change: &GroupChange,
+) -> CommandResult {
     check_group_exists(state, group)?;
     let to = match change {
         GroupChange::Move(Some(name)) => {

@@ -211,7 +211,8 @@ async fn promote_instance(
         return Ok(Exit::Done);
     }
     let is_promoted = |groups: &[GroupStatus]| {
-        let primaries = find_group(groups, name).and_then(|group| group.primaries.as_ref());
+        let primaries =
+            find_group(groups, name).map(|group| group.primaries.as_ref().unwrap_or(&group.owners));
         primaries.is_some_and(|all| all.iter().any(|node| node == request.on.as_str()))
     };
     wait(context, &changed, |group| group.name == name.as_str(), is_promoted, None).await

@@ -85,16 +85,11 @@ fn find_disks<'a>(
     dir: &'a WorkingDir,
 ) -> impl Iterator<Item = (&'a WorkingDir, &'a GroupName, &'a ResourceName)> {
     let contains_dir = move |resource: &&ResourceSpec| {
-        mount_point(resource).is_some_and(|at| dir.mounts.iter().any(|mount| mount == at))
+        resource.mounted_directories().any(|at| dir.mounts.iter().any(|mount| mount == at))
     };
     spec.groups.iter().flat_map(move |group| {
         group.resources.iter().filter(contains_dir).map(move |resource| (dir, &group.name, &resource.name))
     })
-}
-
-/// The mount point of a resource whose stop kills the processes that use it.
-fn mount_point(resource: &ResourceSpec) -> Option<&Path> {
-    resource.mounted_directory()
 }
 
 /// The working directories outside the root file system, that of this process first. Only `/proc` is read, so that a

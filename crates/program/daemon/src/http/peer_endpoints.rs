@@ -34,6 +34,13 @@ pub(super) use node_runtime::tiebreaker::candidate::{RACE_AT_VOTE_PLACE, TRY_VOT
 pub(super) use node_runtime::tiebreaker::comparison::RAISE_VOTE_NUMBER;
 pub(super) use node_runtime::types::LIBRARY_TYPE;
 
+/// Inspects the peer for this replica of a volume. Since protocol 5.
+pub(super) const INSPECT_VOLUME: PeerEndpoint<
+    Peer,
+    model::desired::ResourceSpec,
+    resource_api::volume::VolumeInspection,
+> = PeerEndpoint::new("/peer/v1/inspect-volume");
+
 /// Validates new parameters of resources that run on the peer. Since protocol 3.
 pub(super) const VALIDATE_CHANGE: PeerEndpoint<Peer, ValidationRequest, Vec<Validation>> =
     PeerEndpoint::new("/peer/v1/validate-change");

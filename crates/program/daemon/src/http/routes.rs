@@ -241,6 +241,7 @@ fn peer_routes() -> Router<ApiState> {
         .serve(peer_endpoints::GROUPS, execution::list_groups)
         .serve(peer_endpoints::FAILOVER_PROBE, execution::failover_probe)
         .serve(peer_endpoints::VALIDATE_CHANGE, apply::validation::handle_validation)
+        .serve(peer_endpoints::INSPECT_VOLUME, apply::volumes::handle_inspection)
         .serve(peer_endpoints::CHANGE_PROGRESS, config_wait::handle_progress_query)
         .serve(peer_endpoints::RESOURCE, resources::handle_forwarded)
         .serve(peer_endpoints::NOTE, execution::handle_note)

@@ -282,7 +282,7 @@ impl Cache {
                 (group.name.clone(), GroupChecks::of(&of_state.spec, group), has_command)
             });
             let mounts =
-                all.iter().flat_map(|group| &group.resources).filter_map(|it| it.mounted_directory());
+                all.iter().flat_map(|group| &group.resources).flat_map(|it| it.mounted_directories());
             Arc::new(Plan { groups: groups.collect(), cluster_mounts: mounts.map(PathBuf::from).collect() })
         });
         let plan = plan.await;

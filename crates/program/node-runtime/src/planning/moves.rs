@@ -6,6 +6,7 @@ use planner::{GroupView, NodeAvailability, View};
 
 /// The reason why a request to move the group to `to` would fail; `None` if it would succeed.
 pub fn move_obstacle(spec: &ClusterSpec, view: &View, group: &GroupName, to: &NodeName) -> Option<String> {
+    let group = spec.volume_replicas_of(group).map_or(group, |replicas| &replicas.name);
     let facts = view.groups.get(group).map(|known| &known.replication);
     let facts = facts.filter(|facts| !facts.demotion_obstacles.contains_key(to));
     if let Some(held) = facts.and_then(planner::ReplicaFacts::describe_held_primary) {

@@ -80,7 +80,7 @@ impl<'c> FilePass<'c> {
     pub(crate) fn new(cache: &'c mut FileCache, state: &ClusterState) -> Self {
         let resources = state.spec.groups.iter().flat_map(|group| &group.resources);
         let mounts =
-            resources.filter_map(|resource| resource.mounted_directory()).map(PathBuf::from).collect();
+            resources.flat_map(|resource| resource.mounted_directories()).map(PathBuf::from).collect();
         let (previous, inspection) = (std::mem::take(cache), drill::Inspection::new(&mounts));
         Self {
             cache,

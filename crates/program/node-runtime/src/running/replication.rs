@@ -32,13 +32,16 @@ fn build_view(node: &LocalMember, state: &ClusterState, spec: &GroupSpec) -> Opt
         |id: NodeId| known?.ownerships.get(&id).filter(|instance| instance.stage == OwnershipStage::Held);
     let owners = execution::replicas::possible_owners(state, spec);
     let prefix = format!("{}/", spec.name);
+    let addresses = |member: &model::stored::NodeRecord| {
+        member.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect()
+    };
     let peer = |id: &NodeId| {
         let member = state.nodes.get(id).filter(|_| *id != me)?;
         let is_ready = !member.readiness.resources.keys().any(|path| path.starts_with(&prefix));
         Some(Peer {
             id: *id,
             name: member.name.to_string(),
-            addresses: member.endpoints.iter().map(|endpoint| endpoint.0.ip()).collect(),
+            addresses: addresses(member),
             is_up: node.is_up(*id) && held(*id).is_some(),
             is_fit: is_ready && member.intent == NodeIntent::Active,
             is_move_target: known.is_some_and(|known| known.move_target == Some(*id)),
@@ -49,6 +52,7 @@ fn build_view(node: &LocalMember, state: &ClusterState, spec: &GroupSpec) -> Opt
     let password = blake3::Hash::from_bytes(blake3::derive_key(PASSWORD_CONTEXT, material.as_bytes()));
     Some(ReplicationView {
         me,
+        addresses: state.nodes.get(&me).map(addresses).unwrap_or_default(),
         record: state.replicas.get(&spec.name).cloned().unwrap_or_default(),
         designated: state
             .nodes

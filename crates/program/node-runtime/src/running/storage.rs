@@ -185,20 +185,30 @@ fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> io
     for device in by_path.chain(by_number) {
         collect_disks(&device, &mut in_use);
     }
+    // The disk of a replica is in use although nothing is mounted.
+    for name in disks.iter().filter(|name| is_replicated_volume(name)) {
+        collect_disks(&root.join("sys/block").join(name), &mut in_use);
+    }
     // In a container or on a network-booted system, the mount table does not show all mounts of the machine.
     let is_on_disk = mounts.iter().any(|mount| mount.point == "/" && mount.source.starts_with("/dev/"));
     if !is_on_disk {
         for name in entry_names(&root.join("sys/class/block"))? {
-            if is_claimed(root, &name)? {
+            if !is_replicated_volume(&name) && is_claimed(root, &name)? {
                 collect_disks(&root.join("sys/class/block").join(name), &mut in_use);
             }
         }
     }
-    for name in disks.iter().filter(|name| can_be_opened(root, name)) {
+    for name in disks.iter().filter(|name| !is_replicated_volume(name) && can_be_opened(root, name)) {
         classify_disk(&root.join("sys/block").join(name), name, in_use.contains(name), &mut reach)?;
     }
     reach.shared = reach.shared.into_iter().take(SHARED_ENTRIES_MAX).collect();
     Ok(reach)
+}
+
+/// Whether the device belongs to a `replicated-volume`. It is not shared: a replaced primary completes no write.
+fn is_replicated_volume(name: &str) -> bool {
+    let minor = name.strip_prefix("drbd").and_then(|minor| minor.parse().ok());
+    minor.is_some_and(|minor| model::desired::VolumeSettings::MINORS.contains(&minor))
 }
 
 fn try_open_device(root: &Path, name: &str, flags: OFlags) -> Result<(), Errno> {
@@ -315,6 +325,7 @@ mod tests {
             ("sr0", "", gigabyte),
             ("sdc", "empty reader", "0"),
             ("drbd0", "", gigabyte),
+            ("drbd780123", "", gigabyte),
             ("dm-0", "", gigabyte),
             ("sdz", "of the host of this container", gigabyte),
         ];

@@ -123,6 +123,7 @@ mod types;
 mod unconfigured_takeover;
 mod versions;
 mod virtual_machines;
+mod volumes;
 mod watchdog;
 mod webhooks;
 mod without_quorum;

@@ -22,7 +22,7 @@ mod catalogue;
 mod clones;
 mod code;
 mod conntrackd;
-pub(crate) mod drbd;
+mod drbd;
 mod environment;
 mod filesystem;
 mod metadata;

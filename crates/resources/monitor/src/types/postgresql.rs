@@ -21,7 +21,6 @@ mod access;
 mod archive;
 mod archive_check;
 mod archive_files;
-mod attributes;
 mod certificate;
 mod checkpoints;
 mod children;

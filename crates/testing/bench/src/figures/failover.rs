@@ -7,6 +7,7 @@
 //! * `lost`: a node fails abruptly. `services`, `stored`, `fenced`: the same with a web server, shared storage,
 //!   or a fence device.
 //! * `reserved`: the owner of a reserved disk loses power. It uses no referee.
+//! * `volume`: the same for a replicated volume, beside Pacemaker.
 //! * `owners`: the owner is partitioned, or frozen and thawed.
 //! * `moved`, `failed`, `daemon`, `stall`, `repaired`, `large_edit`: no node fails.
 //! * `tickle`: clients that wait on open TCP connections. It uses no referee.
@@ -40,6 +41,7 @@ pub(crate) mod stall;
 pub(crate) mod stored;
 pub(crate) mod switch;
 pub(crate) mod tickle;
+pub(crate) mod volume;
 
 use crate::hosts::Hosts;
 use crate::problem::BenchError;

@@ -67,7 +67,9 @@ pub(crate) fn check_names<'a>(
     exported: &str,
     mut shown: impl Iterator<Item = &'a str>,
 ) -> Result<(), Violation> {
-    let is_configured = |name: &&str| exported.split(['"', '\'']).any(|value| value == *name);
+    let is_configured = |name: &&str| {
+        exported.split(['"', '\'']).any(|value| value == name.trim_end_matches(crate::names::VOLUME_SUFFIX))
+    };
     shown.find(|name| !is_configured(name)).map_or(Ok(()), |name| {
         Err(Violation::LostWrite(format!("{node} shows the group {name}, which is not in its configuration")))
     })

@@ -55,8 +55,7 @@ impl Run<'_> {
             Action::BriefStall(process, role, time) => return self.stall_briefly(step, process, role, time),
             Action::Publish(role, is_broken) => return self.publish_files(step, role, is_broken),
             Action::RotateKeys => {
-                announce("rotate the keys".to_owned());
-                self.report(self.cluster.shell(self.admin_node(), ROTATE_KEYS_IN_BACKGROUND));
+                self.rotate_keys(step);
                 return Ok(());
             }
             Action::Break(fault) => return self.break_assumption(step, fault),
@@ -69,6 +68,7 @@ impl Run<'_> {
                 (role, self.running(&MEMBERS))
             }
             Action::KillService => (Role::Owner, self.running(self.cluster.topology.nodes())),
+            Action::PressMemory(role) => (role, self.running(self.cluster.topology.nodes())),
             Action::MoveGroup(role) => (role, self.cluster.topology.nodes().to_vec()),
             Action::KillDaemon(role)
             | Action::RestartDaemon(role)
@@ -80,6 +80,11 @@ impl Run<'_> {
             return skip(&format!("{host} cannot be replaced safely now"));
         }
         self.perform_on(host, step, announce)
+    }
+
+    fn rotate_keys(&self, step: &Step) {
+        self.timeline.print(format_args!("step {}: rotate the keys", step.number));
+        self.report(self.cluster.shell(self.admin_node(), ROTATE_KEYS_IN_BACKGROUND));
     }
 
     fn perform_beginning(&mut self, step: &Step, condition: Condition<HostId>) -> Result<(), Error> {
@@ -117,15 +122,10 @@ impl Run<'_> {
             _ => self.episode.conditions.push(Condition::PowerLoss(host)),
         }
         match step.action {
-            Action::Begin(_)
-            | Action::End(_)
-            | Action::BriefStall(..)
-            | Action::Publish(..)
-            | Action::RotateKeys
-            | Action::Break(_)
-            | Action::BreakDatabase(_)
-            | Action::Rename(_)
-            | Action::RollBackRename => unreachable!("`perform` handles these steps"),
+            Action::PressMemory(_) => {
+                announce(format!("put the memory of {host} under pressure"));
+                self.report(self.cluster.shell(host, crate::storage::PRESS_MEMORY));
+            }
             Action::TestForecast(_) => self.test_forecast(step.number, host)?,
             Action::KillService => {
                 announce(format!("kill the service on {host}"));
@@ -156,6 +156,7 @@ impl Run<'_> {
                 announce(format!("replace {host}"));
                 self.replace(host)?;
             }
+            _ => unreachable!("`perform` handles the steps without a host"),
         }
         Ok(())
     }

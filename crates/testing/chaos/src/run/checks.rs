@@ -205,7 +205,7 @@ impl Run<'_> {
             let location = format!("{device} on {host}");
             let fsck = self.cluster.shell(host, &storage::fsck_command(&device));
             fsck.map_err(|error| Violation::DamagedFileSystem(format!("{location}: {error}")))?;
-            let text = self.cluster.shell(host, &storage::read_command(&device));
+            let text = self.cluster.shell(host, &storage::read_command(storage, &device));
             let stored = record_file::parse_records(&text.context(format!("read {location}"))?);
             writes::check_stored(&location, &acknowledged, &stored)?;
             self.timeline.print(format_args!("{location} is clean, and has all acknowledged records"));

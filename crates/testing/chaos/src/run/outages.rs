@@ -95,8 +95,9 @@ impl Run<'_> {
             let command = format!("history --json --limit {INCIDENTS_PER_PAGE} --page {page}");
             let json = self.cluster.steadfast(node, &command).context(&action)?;
             let History { incidents } = serde_json::from_str(&json).context(&action)?;
-            for incident in
-                incidents.iter().filter(|incident| groups.contains(&names::original(&incident.group)))
+            for incident in incidents
+                .iter()
+                .filter(|incident| groups.contains(&names::original(&incident.group).as_str()))
             {
                 let start = incident.start.parse::<jiff::Timestamp>().context(&action)?;
                 let start = self.timeline.since_start(start.into());

@@ -5,6 +5,7 @@ mod check_programs;
 pub(super) mod drills;
 mod untried;
 pub(in crate::http) mod validation;
+pub(in crate::http) mod volumes;
 
 use crate::http::caller::Administrator;
 use crate::http::problem::ApiError;
@@ -94,17 +95,19 @@ pub(super) async fn apply_text(
     let Comparison { cluster, spec, changed, cluster_diagnostics: mut against, forecast, .. } = compared;
     against.extend(addresses::check_new_addresses(&api, &state, &spec, &request).await?);
     against.extend(check_programs::warn_of_missing(node.name(), &spec, &request.text).await?);
-    if has_errors(&against) {
-        return Err(reject_invalid(node, &actor, &request, &against).into());
-    }
+    let reject_errors = |found: &[_]| {
+        if has_errors(found) { Err(reject_invalid(node, &actor, &request, found)) } else { Ok(()) }
+    };
+    reject_errors(&against)?;
     let (next, before) = compared.edited.map_err(|rejection| node_runtime::problems::rejected(&rejection))?;
     let (expected, writes) = (request.if_revision.map(Revision), changed && !request.dry_run);
     check_expected_revision(&state, expected, writes)?;
     let scrutiny = if changed { scrutiny } else { Scrutiny::None };
+    let (refusals, announcements) =
+        volumes::check_volumes(node, (&next, &before), &request.text, scrutiny).await?;
+    reject_errors(&refusals)?;
     let (validated, corrected) = test_change(&api, (&next, &before), &request.text, scrutiny).await?;
-    if has_errors(&validated) {
-        return Err(reject_invalid(node, &actor, &request, &validated).next(validation::NEXT_STEP).into());
-    }
+    reject_errors(&validated).map_err(|problem| problem.next(validation::NEXT_STEP))?;
     let warnings =
         compared.warnings.iter().chain(&against).chain(&validated).map(diagnostic_to_api).collect();
     let mut revision = state.revision;
@@ -115,7 +118,8 @@ pub(super) async fn apply_text(
         revision = node.write(actor, command).await?.revision;
         node.catch_up(revision).await;
     }
-    let (revision, diff, interrupts, stale_read) = (revision.0, compared.diff, compared.interrupts, None);
+    let interrupts = [compared.interrupts, announcements].concat();
+    let (revision, diff, stale_read) = (revision.0, compared.diff, None);
     let (takeovers, protection) = summarize_forecast(corrected.unwrap_or(forecast)).await?;
     let response =
         ApplyResponse { revision, changed, diff, interrupts, takeovers, protection, warnings, stale_read };

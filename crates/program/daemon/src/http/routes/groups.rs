@@ -164,6 +164,12 @@ pub async fn maintenance_of_all(
     Ok(Json(Changed { revision: written.revision.0, text: text.to_owned() }))
 }
 
+/// Like [`existing_group`], but for a group with a replicated volume it returns the group of the replicas.
+pub(super) fn replicated_group(node: &LocalMember, name: &str) -> Result<GroupName, Problem> {
+    let group = existing_group(node, name)?;
+    Ok(node.state()?.spec.volume_replicas_of(&group).map_or(group, |replicas| replicas.name.clone()))
+}
+
 /// Parses a group name, and checks that the cluster configuration defines the group.
 pub(super) fn existing_group(node: &LocalMember, name: &str) -> Result<GroupName, Problem> {
     let state = node.state()?;

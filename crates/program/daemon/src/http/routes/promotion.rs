@@ -1,6 +1,6 @@
 //! The route by which an administrator promotes a stale instance, or the copy of an outside primary.
 
-use super::groups::existing_group;
+use super::groups::replicated_group;
 use crate::http::ApiState;
 use crate::http::caller::Administrator;
 use api::{
@@ -23,7 +23,7 @@ pub async fn promote(
     Body(request): Body<PromoteRequest>,
 ) -> ApiResult<Changed> {
     let node = &api.node;
-    let (group, on) = (existing_group(node, &name)?, &request.on);
+    let (group, on) = (replicated_group(node, &name)?, &request.on);
     // Without quorum no instance is running, which would hide the cause.
     let quorum = node.quorum();
     if !quorum.is_reachable() {
@@ -33,8 +33,10 @@ pub async fn promote(
         return Err(rejected(&Rejection::UnknownNode { name: on.to_string() }).into());
     }
     let statuses = node_runtime::status::groups::cluster_groups(&api.overview).await?.groups;
-    let replicas =
-        statuses.into_iter().find(|status| status.name == name).and_then(|status| status.replication);
+    let replicas = statuses
+        .into_iter()
+        .find(|status| status.name == group.as_str())
+        .and_then(|status| status.replication);
     let replicas = replicas.unwrap_or_default();
     let is_tracked =
         node.state()?.spec.group(&group).is_some_and(|spec| spec.replicated_resource().is_some());

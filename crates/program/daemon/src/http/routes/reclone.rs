@@ -1,6 +1,6 @@
 //! The route by which an administrator replaces the data of a replica with a new clone.
 
-use super::groups::existing_group;
+use super::groups::replicated_group;
 use crate::http::ApiState;
 use crate::http::caller::Administrator;
 use api::{Changed, Problem, ProblemKind, RecloneRequest, ReplicaRole, ReplicaState, ReplicaStatus};
@@ -22,15 +22,17 @@ pub(super) async fn reclone_replica(
     Body(RecloneRequest { on }): Body<RecloneRequest>,
 ) -> ApiResult<Changed> {
     let node = &api.node;
-    let (group, quorum, state) = (existing_group(node, &name)?, node.quorum(), node.state()?);
+    let (group, quorum, state) = (replicated_group(node, &name)?, node.quorum(), node.state()?);
     if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     } else if state.node_named(&on).is_none() {
         return Err(rejected(&Rejection::UnknownNode { name: on.to_string() }).into());
     }
     let statuses = node_runtime::status::groups::cluster_groups(&api.overview).await?.groups;
-    let replicas =
-        statuses.into_iter().find(|status| status.name == name).and_then(|status| status.replication);
+    let replicas = statuses
+        .into_iter()
+        .find(|status| status.name == group.as_str())
+        .and_then(|status| status.replication);
     let of_group = state.spec.group(&group).and_then(|spec| find_group_obstacle(&state, spec));
     let of_replica = || {
         let reason = find_replica_obstacle(on.as_str(), &replicas.unwrap_or_default())?;
@@ -42,7 +44,10 @@ pub(super) async fn reclone_replica(
     }
     tracing::info!(%group, %on, %actor, "a new clone is requested");
     node_runtime::running::notes::request_clone(&api.running, state.runtime_names.runtime_group(&group), &on);
-    let text = format!("{on} keeps its data of group {group} under another name, and clones the primary");
+    let text = match state.spec.group(&group).is_some_and(GroupSpec::is_volume_replicas) {
+        true => format!("{on} deletes its replica of group {group}, and copies the primary"),
+        false => format!("{on} keeps its data of group {group} under another name, and clones the primary"),
+    };
     Ok(Json(Changed { revision: state.revision.0, text }))
 }
 
@@ -51,7 +56,8 @@ fn find_group_obstacle(state: &ClusterState, spec: &GroupSpec) -> Option<(String
     let is_in_maintenance = state.groups.get(&spec.name).is_some_and(|known| known.maintenance);
     let show = format!("steadfast group show {}", spec.name);
     if spec.replicated_resource().is_none_or(|(resource, _)| !resource.kind.facts().replicas.can_reclone) {
-        let types = model::catalogue::describe_types(|facts| facts.replicas.can_reclone);
+        let types =
+            model::catalogue::describe_types(|facts| facts.replicas.can_reclone || facts.volume.is_some());
         Some((format!("the group has no resource of type {types}"), show))
     } else if !state.supports_protocol(RECLONE_PROTOCOL) {
         Some((

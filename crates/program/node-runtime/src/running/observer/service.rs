@@ -206,7 +206,7 @@ impl ObservedService {
         }
         let resources = state.spec.groups.iter().flat_map(|group| &group.resources);
         let mounts =
-            resources.filter_map(|resource| resource.mounted_directory()).map(PathBuf::from).collect();
+            resources.flat_map(|resource| resource.mounted_directories()).map(PathBuf::from).collect();
         let inspection = drill::Inspection::new(&mounts);
         for dir in dirs.into_iter().take(room) {
             let is_local = inspection.is_on_local_disk(&dir);

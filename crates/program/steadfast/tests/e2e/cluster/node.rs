@@ -97,9 +97,12 @@ impl<'c> Node<'c> {
         }
     }
 
-    /// Writes an executable file on the disk of a host that shares this machine's kernel.
+    /// Writes an executable file on the host's disk.
     pub(crate) fn write_script(self, path: &str, script: &str) {
         self.write_file(path, script);
+        if self.host().has_own_kernel() {
+            return drop(self.sh(&format!("chmod 755 {path}")));
+        }
         self.within(|| fs::set_permissions(path, fs::Permissions::from_mode(0o755))).unwrap();
     }
 

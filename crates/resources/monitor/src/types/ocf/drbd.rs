@@ -1,40 +1,15 @@
 //! Keeps the replica record for `ocf:linbit:drbd`, whose agent would promote a disconnected, stale replica.
-//!
-//! With `fencing resource-and-stonith`, a primary that loses a peer suspends its I/O and calls the `fence-peer`
-//! handler. The handler asks this monitor, which responds once the cluster has committed a set without that peer.
-//!
-//! Every request for a set follows the same order: read the record's version, read DRBD's status, and request the set
-//! on condition of that version. A fence always raises the version, so no set that was observed before it can be
-//! committed after it.
-//!
-//! * [`status`] and [`settings`] parse the output of DRBD's tools, which [`utilities`] runs.
-//! * [`assessment`] derives the in-sync set and the report from them.
-//! * [`supervisor`] polls DRBD and changes the record.
-//! * [`demotion`] refuses the demotion of a device that is in use.
-//! * [`handlers`] are the commands that DRBD calls, and [`socket`] connects them to the supervisor.
 
-mod assessment;
-mod demotion;
-pub mod handlers;
-mod selinux;
-mod settings;
-mod socket;
-mod status;
 mod supervisor;
-#[cfg(test)]
-mod tests;
-mod utilities;
-
-pub(in crate::types) use socket::is_managed_primary;
 
 use crate::kind::MonitorContext;
+use crate::types::drbd::utilities::Utilities;
 use resource_api::instance::as_text;
 use resource_api::outcome::Role;
 use resource_api::{CallVerdict, Failure, Instance, Outcome, Verb};
 use std::sync::Arc;
 use supervisor::Supervisor;
 use tokio::task::JoinHandle;
-use utilities::Utilities;
 
 /// The supervision of one DRBD resource. It does not depend on health checks, because DRBD also needs its handler in
 /// maintenance mode and while the file system is being unmounted.

@@ -12,7 +12,7 @@
 use super::device::{Device, device_number, find_loop_devices, is_claimed};
 use super::online::run_system_program;
 use super::users::{self, User};
-use crate::types::ocf::drbd;
+use crate::types::drbd;
 use process::Termination;
 use rustix::io::Errno;
 use std::fs;

@@ -7,18 +7,18 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Mount {
-    pub(super) id: u64,
+pub(in crate::types) struct Mount {
+    pub(in crate::types) id: u64,
     /// The `major:minor` number of the mounted device.
-    pub(super) device: String,
-    pub(super) mount_point: PathBuf,
-    pub(super) source: PathBuf,
-    pub(super) access: MountAccess,
+    pub(in crate::types) device: String,
+    pub(in crate::types) mount_point: PathBuf,
+    pub(in crate::types) source: PathBuf,
+    pub(in crate::types) access: MountAccess,
 }
 
 /// The access that a mount allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MountAccess {
+pub(in crate::types) enum MountAccess {
     /// Read-write.
     ReadWrite,
     /// Read-only: mounted or remounted that way.
@@ -30,24 +30,24 @@ pub(super) enum MountAccess {
 
 /// A mount in another mount namespace, with a process in that namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct NamespaceMount {
-    pub(super) mount: Mount,
-    pub(super) pid: i32,
+pub(in crate::types) struct NamespaceMount {
+    pub(in crate::types) mount: Mount,
+    pub(in crate::types) pid: i32,
 }
 
 /// Returns the mounts of this process's namespace, in mount order.
-pub(super) fn local_mounts() -> io::Result<Vec<Mount>> {
+pub(in crate::types) fn local_mounts() -> io::Result<Vec<Mount>> {
     Ok(parse_mountinfo(&fs::read("/proc/self/mountinfo")?))
 }
 
 /// Returns the topmost mount at `path`.
-pub(super) fn find_mount_at(path: &Path) -> io::Result<Option<Mount>> {
+pub(in crate::types) fn find_mount_at(path: &Path) -> io::Result<Option<Mount>> {
     Ok(local_mounts()?.into_iter().rfind(|mount| mount.mount_point == path))
 }
 
 /// Returns the mounts of all other mount namespaces, such as containers and services with private mounts. Each
 /// namespace is read through one of its processes.
-pub(super) fn other_namespace_mounts() -> Vec<NamespaceMount> {
+pub(in crate::types) fn other_namespace_mounts() -> Vec<NamespaceMount> {
     let mut seen: BTreeSet<PathBuf> = fs::read_link("/proc/self/ns/mnt").into_iter().collect();
     let mut all = Vec::new();
     for pid in list_pids() {
@@ -63,7 +63,7 @@ pub(super) fn other_namespace_mounts() -> Vec<NamespaceMount> {
 }
 
 /// Returns the IDs of all processes.
-pub(super) fn list_pids() -> Vec<i32> {
+pub(in crate::types) fn list_pids() -> Vec<i32> {
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }

@@ -3,13 +3,12 @@
 
 use super::holder::DiskHolder;
 use super::mounts::{self, Mount};
-use super::users::{self, User};
+use super::users::{self, User, describe_terminated, signal_users};
 use super::{Disk, DiskResource, MountState, failed};
-use process::WatchedProcess;
 use resource_api::{Failure, Outcome};
 use rustix::io::Errno;
 use rustix::mount::{UnmountFlags, unmount};
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -93,14 +92,6 @@ pub(super) async fn offline(
     Err(fail_busy_mount(resource, mount, &users, force).await)
 }
 
-/// The message about terminated processes. Empty if there are none.
-fn describe_terminated(terminated: &[User]) -> String {
-    if terminated.is_empty() {
-        return String::new();
-    }
-    format!("terminated the processes that used the disk: {}", users::format_list(terminated))
-}
-
 /// Releases the reservation, and returns a message if it remains. That is not a failure: the disk is no longer in use
 /// on this node, and the next node to mount it removes the reservation.
 async fn release_reservation(resource: &DiskResource, limit: Duration) -> String {
@@ -168,14 +159,4 @@ fn find_nested_mount(mount: &Mount) -> Result<Option<Mount>, Outcome> {
     Ok(all.into_iter().find(|other| {
         other.mount_point != mount.mount_point && other.mount_point.starts_with(&mount.mount_point)
     }))
-}
-
-/// Signals the processes through pidfds, to avoid signalling a process that has reused a PID.
-fn signal_users(users: &[User], signal: Signal) {
-    // Never signal the init process of the machine or container.
-    for user in users.iter().filter(|user| user.pid > 1) {
-        if let Some(process) = Pid::from_raw(user.pid).and_then(WatchedProcess::open) {
-            let _ = process.signal(signal);
-        }
-    }
 }

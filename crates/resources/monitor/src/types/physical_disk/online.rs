@@ -5,7 +5,7 @@ use super::device::Device;
 use super::filesystem::{self, Filesystem};
 use super::reservation::ReservationState;
 use super::{Disk, DiskResource, MountState, describe_foreign_mount, failed, options};
-use crate::types::ocf::drbd;
+use crate::types::drbd;
 use process::{Job, RunResult, Termination, run};
 use resource_api::{Failure, Outcome};
 use rustix::fs::{Advice, fadvise};

@@ -6,7 +6,7 @@ use rustix::mount::MountFlags;
 ///
 /// ext file systems get `errors=remount-ro` unless `errors=` is set, because by default they continue to write to a
 /// corrupt file system.
-pub(super) fn mount_options(kind: &str, options: &[String]) -> (MountFlags, String) {
+pub(in crate::types) fn mount_options(kind: &str, options: &[String]) -> (MountFlags, String) {
     let (flags, mut fs_options) = split_options(options);
     if kind.starts_with("ext") && !fs_options.split(',').any(|option| option.starts_with("errors=")) {
         fs_options += if fs_options.is_empty() { "errors=remount-ro" } else { ",errors=remount-ro" };

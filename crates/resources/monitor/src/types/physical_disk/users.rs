@@ -3,7 +3,9 @@
 //! Only `/proc` is read, never the file system itself, so that a failed disk does not block the caller.
 
 use super::mounts::{self, Mount};
+use process::WatchedProcess;
 use rustix::fs::{AtFlags, CWD, StatxFlags, major, minor, statx};
+use rustix::process::{Pid, Signal};
 use std::fmt;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
@@ -11,10 +13,10 @@ use std::path::Path;
 
 /// A process that uses a file system or device.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct User {
-    pub(super) pid: i32,
+pub(in crate::types) struct User {
+    pub(in crate::types) pid: i32,
     /// The process name.
-    pub(super) command: String,
+    pub(in crate::types) command: String,
 }
 
 impl fmt::Display for User {
@@ -27,7 +29,7 @@ impl fmt::Display for User {
 const NAMED_MAX: usize = 10;
 
 /// Formats the processes as a list for a message.
-pub(super) fn format_list(users: &[User]) -> String {
+pub(in crate::types) fn format_list(users: &[User]) -> String {
     let named: Vec<_> = users.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     match users.len().saturating_sub(NAMED_MAX) {
         0 => named.join(", "),
@@ -36,12 +38,12 @@ pub(super) fn format_list(users: &[User]) -> String {
 }
 
 /// Returns all other processes that have an open file, a mapping, or their working or root directory on this mount.
-pub(super) fn mount_users(mount: &Mount) -> Vec<User> {
+pub(in crate::types) fn mount_users(mount: &Mount) -> Vec<User> {
     find_processes(|pid| uses_mount(pid, mount))
 }
 
 /// Like [`mount_users`], but for the file system of a device (`major:minor`) that is no longer mounted.
-pub(super) fn device_users(device: &str) -> Vec<User> {
+pub(in crate::types) fn device_users(device: &str) -> Vec<User> {
     find_processes(|pid| {
         let dir = format!("/proc/{pid}");
         let links = ["cwd", "root", "exe"].into_iter().map(|name| format!("{dir}/{name}"));
@@ -51,15 +53,39 @@ pub(super) fn device_users(device: &str) -> Vec<User> {
 }
 
 /// Returns all other processes that have the raw device open for writing.
-pub(super) fn raw_writers(device: &Path) -> Vec<User> {
+pub(in crate::types) fn raw_writers(device: &Path) -> Vec<User> {
     let Some(device) = super::device::device_number(device) else { return Vec::new() };
-    find_processes(|pid| open_files(pid).any(|link| writes_to(&link, &device)))
+    find_processes(|pid| open_files(pid).any(|link| is_raw_device(&link, &device) && is_writable(&link)))
 }
 
 /// Returns all other processes that have the raw device open.
-pub(super) fn raw_openers(device: &Path) -> Vec<User> {
+pub(in crate::types) fn raw_openers(device: &Path) -> Vec<User> {
     let Some(device) = super::device::device_number(device) else { return Vec::new() };
     find_processes(|pid| open_files(pid).any(|link| is_raw_device(&link, &device)))
+}
+
+/// Returns all other processes that have a file below `directory` open for writing.
+pub(in crate::types) fn directory_writers(directory: &Path) -> Vec<User> {
+    let is_below = |link: &String| fs::read_link(link).is_ok_and(|to| to.starts_with(directory));
+    find_processes(|pid| open_files(pid).filter(is_below).any(|link| is_writable(&link)))
+}
+
+/// Signals the processes through pidfds, to avoid signalling a process that has reused a PID.
+pub(in crate::types) fn signal_users(users: &[User], signal: Signal) {
+    // Never signal the init process of the machine or container.
+    for user in users.iter().filter(|user| user.pid > 1) {
+        if let Some(process) = Pid::from_raw(user.pid).and_then(WatchedProcess::open) {
+            let _ = process.signal(signal);
+        }
+    }
+}
+
+/// The message about terminated processes. Empty if there are none.
+pub(in crate::types) fn describe_terminated(terminated: &[User]) -> String {
+    if terminated.is_empty() {
+        return String::new();
+    }
+    format!("terminated the processes that used the disk: {}", format_list(terminated))
 }
 
 fn find_processes(is_user: impl Fn(i32) -> bool) -> Vec<User> {
@@ -95,15 +121,14 @@ fn is_raw_device(link: &str, device: &str) -> bool {
         })
 }
 
-/// Whether `link` is a descriptor of the raw device that is open for writing.
-fn writes_to(link: &str, device: &str) -> bool {
+/// Whether `link` is a descriptor that is open for writing.
+fn is_writable(link: &str) -> bool {
     const READ_ONLY: u32 = 0;
     const ACCESS_MODE: u32 = 3;
     let info = || fs::read_to_string(link.replacen("/fd/", "/fdinfo/", 1)).unwrap_or_default();
-    is_raw_device(link, device)
-        && info().lines().find_map(|line| line.strip_prefix("flags:")).is_some_and(|flags| {
-            u32::from_str_radix(flags.trim(), 8).is_ok_and(|flags| flags & ACCESS_MODE != READ_ONLY)
-        })
+    info().lines().find_map(|line| line.strip_prefix("flags:")).is_some_and(|flags| {
+        u32::from_str_radix(flags.trim(), 8).is_ok_and(|flags| flags & ACCESS_MODE != READ_ONLY)
+    })
 }
 
 fn uses_mount(pid: i32, mount: &Mount) -> bool {
@@ -134,7 +159,7 @@ fn maps_device(maps: &[u8], device: &str) -> bool {
 }
 
 /// Returns the name of a process.
-pub(super) fn process_name(pid: i32) -> String {
+pub(in crate::types) fn process_name(pid: i32) -> String {
     let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
     String::from_utf8_lossy(&name).trim_end().escape_debug().to_string()
 }

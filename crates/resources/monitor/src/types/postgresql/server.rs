@@ -1,6 +1,5 @@
 //! The server of an instance: its installation, its process and the session of the supervision loop.
 
-use super::attributes::Attributes;
 use super::config;
 use super::connection::{Connection, QueryError, Row};
 use super::control_data::ControlData;
@@ -10,6 +9,7 @@ use super::operation::{OperationResult, failed};
 use super::spec::{Source, Spec};
 use super::timelines::parse_lsn;
 use crate::kind::MonitorContext;
+use crate::types::attributes::Attributes;
 use crate::types::process::Program;
 use model::stored::LogPosition;
 use process::Job;

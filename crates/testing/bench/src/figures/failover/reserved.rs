@@ -16,14 +16,14 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const LIMIT: Duration = Duration::from_millis(1_900);
 
 /// Each round boots a kernel.
-const ROUNDS_MAX: usize = 6;
+pub(super) const ROUNDS_MAX: usize = 6;
 
 /// Only detects failures and does not affect results.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time for which nothing is polled after the power loss, because the guests share this machine's CPUs.
-const QUIET_PERIOD: Duration = Duration::from_secs(3);
+pub(super) const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 const CHECK_TIME_FILE: &str = "/run/check-time";
 
@@ -83,7 +83,7 @@ async fn form(hosts: &[Host], binary: &Path) -> Result<San, BenchError> {
 }
 
 /// Starts the daemon, now and after every boot.
-async fn start(host: &Host, installation: &Installation) -> Result<(), BenchError> {
+pub(super) async fn start(host: &Host, installation: &Installation) -> Result<(), BenchError> {
     let node = Node::new(host, installation);
     node.configure(&format!("{}watchdog = 'off'\n", node.config()))?;
     node.enable_unit()?;
@@ -107,7 +107,7 @@ async fn lose(owner: &Host, successor: &Host) -> Result<Duration, BenchError> {
     delay.ok_or(BenchError::Command { command, why: "it is not a time after the power loss".to_owned() })
 }
 
-async fn wait_until(host: &Host, condition: &str) -> Result<(), BenchError> {
+pub(super) async fn wait_until(host: &Host, condition: &str) -> Result<(), BenchError> {
     let begun = Instant::now();
     while shell(host, condition).is_err() {
         if begun.elapsed() > WAIT_TIMEOUT {

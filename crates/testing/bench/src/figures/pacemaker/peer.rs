@@ -20,7 +20,7 @@ const PROGRAMS: [&str; 3] = ["corosync", "pacemakerd", "crm_mon"];
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Poll interval for waits that are not measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
+pub(crate) const COROSYNC_CONF: &str = "/etc/corosync/corosync.conf";
 /// Pacemaker's log, on every host.
 pub(super) const LOG: &str = "/var/log/pacemaker/pacemaker.log";
 
@@ -197,7 +197,7 @@ fn is_online(xml: &str, name: &str) -> bool {
     line.is_some_and(|line| line.contains("online=\"true\"") && line.contains("pending=\"false\""))
 }
 
-fn corosync_conf(hosts: &[Host], totem: &str) -> String {
+pub(crate) fn corosync_conf(hosts: &[Host], totem: &str) -> String {
     let mut text = format!(
         "totem {{\nversion: 2\ncluster_name: bench\ntransport: knet\n\
          crypto_cipher: none\ncrypto_hash: none\n{totem}}}\n\

@@ -89,6 +89,6 @@ fn inspect_services(form: &AdoptionForm) -> Result<String, Problem> {
         form.address.trim().parse().map_err(|why| bad_request(format!("`address` is invalid: {why}")))?;
     let name = Some(form.name.trim()).filter(|name| !name.is_empty()).map(str::parse::<model::GroupName>);
     let name = name.transpose().map_err(|error| bad_request(error.to_string()))?;
-    adoption::propose_group(&units, address, name.as_ref())
+    adoption::propose_group(&units, address, name.as_ref(), None)
         .map_err(|error| bad_request(error.to_string()).next(error.next))
 }

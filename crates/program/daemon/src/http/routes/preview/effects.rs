@@ -59,9 +59,11 @@ pub(super) fn to_request(state: &ClusterState, intent: &Intent, to: &str) -> Opt
         Verb::Offline => Request::Offline(group()?),
         Verb::MaintenanceOn => Request::BeginMaintenance(group()),
         Verb::MaintenanceOff => {
+            let replicas = group().and_then(|group| state.spec.volume_replicas_of(&group)).map(|it| &it.name);
             let remains = |other: &&GroupName| {
                 let is_set = state.groups.get(*other).is_some_and(|record| record.maintenance);
-                (is_set && other.as_str() != name) || (state.maintenance && !name.is_empty())
+                (is_set && other.as_str() != name && replicas != Some(other))
+                    || (state.maintenance && !name.is_empty())
             };
             let names = state.spec.groups.iter().map(|group| &group.name);
             Request::EndMaintenance { remaining: names.filter(remains).cloned().collect() }

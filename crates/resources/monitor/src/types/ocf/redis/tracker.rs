@@ -99,6 +99,7 @@ mod tests {
             let (name, addresses) = ("n2".to_owned(), Vec::new());
             let peer = Peer { id: REPLICA, name, addresses, is_up, is_fit: true, is_move_target: false };
             let mut view = ReplicationView {
+                addresses: Vec::new(),
                 me: NodeId(1),
                 record: model::stored::ReplicaRecord::default(),
                 designated: Some(NodeId(1)),

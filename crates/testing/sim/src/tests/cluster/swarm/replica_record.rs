@@ -26,6 +26,7 @@ impl World {
         };
         let owners = execution::replicas::possible_owners(&state, spec).into_iter();
         Some(ReplicationView {
+            addresses: Vec::new(),
             me: id(node),
             record: state.replicas.get(group).cloned().unwrap_or_default(),
             designated: state.nodes.keys().copied().find(|id| held(id).is_some_and(|own| own.primary)),

@@ -13,21 +13,21 @@ use std::time::Duration;
 use tokio::net::UnixListener;
 
 const DIRECTORY: &str = "/run/steadfast-drbd";
-const DRBD_MAJOR: u32 = 147;
+pub(in crate::types) const DRBD_MAJOR: u32 = 147;
 
-pub(super) const FENCE_REQUEST: u8 = b'F';
-pub(super) const UNFENCE_REQUEST: u8 = b'U';
-pub(super) const FENCED: &str = "fenced";
+pub(in crate::types) const FENCE_REQUEST: u8 = b'F';
+pub(in crate::types) const UNFENCE_REQUEST: u8 = b'U';
+pub(in crate::types) const FENCED: &str = "fenced";
 /// The time that the monitor has for a fence request. It covers the election of a new leader.
-pub(super) const FENCE_TIMEOUT: Duration = Duration::from_secs(20);
+pub(in crate::types) const FENCE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The socket on which the monitor listens while its node is designated as primary.
-pub(super) fn socket_path(resource: &str) -> PathBuf {
+pub(in crate::types) fn socket_path(resource: &str) -> PathBuf {
     file_path(resource, "socket")
 }
 
 /// The file that exists from a split brain until the next connection.
-pub(super) fn split_brain_path(resource: &str) -> PathBuf {
+pub(in crate::types) fn split_brain_path(resource: &str) -> PathBuf {
     file_path(resource, "split-brain")
 }
 
@@ -36,12 +36,12 @@ fn file_path(resource: &str, extension: &str) -> PathBuf {
     Path::new(DIRECTORY).join(format!("{}.{extension}", resource.replace('/', "!")))
 }
 
-pub(super) fn create_directory() -> io::Result<()> {
+pub(in crate::types) fn create_directory() -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(DIRECTORY)
 }
 
 /// Replaces the socket of an earlier listener.
-pub(super) fn listen(resource: &str) -> io::Result<UnixListener> {
+pub(in crate::types) fn listen(resource: &str) -> io::Result<UnixListener> {
     let path = socket_path(resource);
     create_directory()?;
     match fs::remove_file(&path) {
@@ -51,19 +51,19 @@ pub(super) fn listen(resource: &str) -> io::Result<UnixListener> {
 }
 
 /// The link from a device to the socket of its resource. Dropping it removes the link.
-pub(super) struct DeviceLink {
-    pub(super) minor: u32,
+pub(in crate::types) struct DeviceLink {
+    pub(in crate::types) minor: u32,
 }
 
 impl DeviceLink {
     /// Replaces the link of an earlier monitor.
-    pub(super) fn create(resource: &str, minor: u32) -> io::Result<Self> {
+    pub(in crate::types) fn create(resource: &str, minor: u32) -> io::Result<Self> {
         create_directory()?;
         let _ = fs::remove_file(link_path(minor));
         symlink(socket_path(resource), link_path(minor)).map(|()| Self { minor })
     }
 
-    pub(super) fn exists(&self) -> bool {
+    pub(in crate::types) fn exists(&self) -> bool {
         link_path(self.minor).is_symlink()
     }
 }

@@ -14,7 +14,7 @@ const NET_OPTIONS: [(&str, &[&str], Risk); 7] = [
 ];
 /// The only policy that suspends writes until the handler has returned.
 const FENCING_POLICY: &str = "resource-and-stonith";
-pub(super) const USERMODE_HELPER_PATH: &str = "/sys/module/drbd/parameters/usermode_helper";
+pub(in crate::types) const USERMODE_HELPER_PATH: &str = "/sys/module/drbd/parameters/usermode_helper";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Risk {
@@ -25,15 +25,15 @@ enum Risk {
 
 /// An `on` or `floating` section.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Host {
-    pub(super) names: Vec<String>,
-    pub(super) address: Option<IpAddr>,
+pub(in crate::types) struct Host {
+    pub(in crate::types) names: Vec<String>,
+    pub(in crate::types) address: Option<IpAddr>,
 }
 
 /// The settings of a resource on this node.
 #[derive(Debug, Default)]
-pub(super) struct Settings {
-    pub(super) hosts: Vec<Host>,
+pub(in crate::types) struct Settings {
+    pub(in crate::types) hosts: Vec<Host>,
     /// The place of the resource in the configuration, as `FILE:LINE`.
     location: Option<String>,
     /// The changes that the configuration file needs.
@@ -41,7 +41,7 @@ pub(super) struct Settings {
     /// The unsafe settings that are in effect in the kernel.
     kernel_changes: Vec<(String, Risk)>,
     /// The reason why no handler can work on this node, as a clause with the remedy.
-    pub(super) handler_problem: Option<String>,
+    pub(in crate::types) handler_problem: Option<String>,
 }
 
 /// The words before a `;` or a `{`, without their quotes.
@@ -49,7 +49,7 @@ type Statement = Vec<String>;
 
 impl Settings {
     /// `program` is the path of `steadfast` to recommend. `is_installed` checks the program that a handler names.
-    pub(super) fn parse(
+    pub(in crate::types) fn parse(
         file: &str,
         kernel: &str,
         program: &str,
@@ -72,13 +72,13 @@ impl Settings {
     }
 
     /// Whether the primary waits for every member of the in-sync set until its removal has been committed.
-    pub(super) fn keeps_replicas_current(&self) -> bool {
+    pub(in crate::types) fn keeps_replicas_current(&self) -> bool {
         self.handler_problem.is_none()
             && self.changes.iter().chain(&self.kernel_changes).all(|(_, risk)| *risk != Risk::StaleReplica)
     }
 
     /// The changes that make the settings safe, as a clause.
-    pub(super) fn describe_problem(&self, resource: &str) -> Option<String> {
+    pub(in crate::types) fn describe_problem(&self, resource: &str) -> Option<String> {
         if let Some(problem) = &self.handler_problem {
             return Some(format!("DRBD resource {resource} has unsafe settings: {problem}"));
         }
@@ -97,7 +97,7 @@ impl Settings {
 
 /// Checks the module parameter that names the program through which the kernel calls all handlers. LINSTOR and Ganeti
 /// disable it.
-pub(super) fn check_usermode_helper(value: &str) -> Option<String> {
+pub(in crate::types) fn check_usermode_helper(value: &str) -> Option<String> {
     let value = value.trim();
     matches!(value.rsplit('/').next()?, "disabled" | "true").then(|| {
         format!(

@@ -26,19 +26,19 @@ const NAMED_MAX: usize = 3;
 
 /// The users of the device at a refused demotion.
 #[derive(Debug)]
-pub(super) struct Obstacle {
+pub(in crate::types) struct Obstacle {
     openers: Vec<Opener>,
     first_refusal: Instant,
     last_refusal: Instant,
 }
 
 impl Obstacle {
-    pub(super) fn new(openers: Vec<Opener>, now: Instant) -> Self {
+    pub(in crate::types) fn new(openers: Vec<Opener>, now: Instant) -> Self {
         Self { openers, first_refusal: now, last_refusal: now }
     }
 
     /// Records a further order to demote, and returns whether it is refused too.
-    pub(super) fn refuses(&mut self, now: Instant) -> bool {
+    pub(in crate::types) fn refuses(&mut self, now: Instant) -> bool {
         if now - self.last_refusal >= SERIES_GAP {
             self.first_refusal = now;
         }
@@ -47,7 +47,7 @@ impl Obstacle {
     }
 
     /// Forgets the users that are not among the `current` ones, and returns whether the obstacle remains.
-    pub(super) fn remains(&mut self, current: &[Opener], now: Instant) -> bool {
+    pub(in crate::types) fn remains(&mut self, current: &[Opener], now: Instant) -> bool {
         if self.openers.is_empty() {
             return now - self.first_refusal < UNKNOWN_USER_TIMEOUT;
         }
@@ -55,7 +55,7 @@ impl Obstacle {
         !self.openers.is_empty()
     }
 
-    pub(super) fn describe(&self) -> String {
+    pub(in crate::types) fn describe(&self) -> String {
         let named: Vec<&str> =
             self.openers.iter().take(NAMED_MAX).map(|it| it.description.as_str()).collect();
         match self.openers.len() - named.len() {
@@ -70,11 +70,11 @@ impl Obstacle {
 
 /// The obstacle to the demotion of one resource.
 #[derive(Default)]
-pub(super) struct DemotionGuard(Mutex<Option<Obstacle>>);
+pub(in crate::types) struct DemotionGuard(Mutex<Option<Obstacle>>);
 
 impl DemotionGuard {
     /// Demotes the resource if it can. The error describes the obstacle; any other failure is left to the agent.
-    pub(super) async fn try_demotion(&self, utilities: &Utilities) -> Result<(), String> {
+    pub(in crate::types) async fn try_demotion(&self, utilities: &Utilities) -> Result<(), String> {
         if let Some(obstacle) = self.0.lock().as_mut() {
             return if obstacle.refuses(Instant::now()) { Err(obstacle.describe()) } else { Ok(()) };
         }
@@ -90,12 +90,12 @@ impl DemotionGuard {
     }
 
     /// The obstacle as of its latest check.
-    pub(super) fn describe_obstacle(&self) -> Option<String> {
+    pub(in crate::types) fn describe_obstacle(&self) -> Option<String> {
         self.0.lock().as_ref().map(Obstacle::describe)
     }
 
     /// Checks whether the obstacle remains, and describes it.
-    pub(super) async fn check_obstacle(&self, is_primary: bool, minors: &[u32]) -> Option<String> {
+    pub(in crate::types) async fn check_obstacle(&self, is_primary: bool, minors: &[u32]) -> Option<String> {
         self.0.lock().as_ref()?;
         let current = list_openers(minors).await;
         let mut obstacle = self.0.lock();
@@ -105,7 +105,7 @@ impl DemotionGuard {
 }
 
 /// Finds the current users of the resource's devices.
-pub(super) async fn find_obstacle(utilities: &Utilities) -> Obstacle {
+pub(in crate::types) async fn find_obstacle(utilities: &Utilities) -> Obstacle {
     let minors = utilities.read_status().await.ok().flatten().unwrap_or_default().minors;
     Obstacle::new(list_openers(&minors).await, Instant::now())
 }

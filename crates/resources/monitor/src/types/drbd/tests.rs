@@ -59,6 +59,7 @@ impl Node {
             is_move_target: false,
         };
         let view = ReplicationView {
+            addresses: Vec::new(),
             me: NodeId(1),
             record: model::stored::ReplicaRecord::default(),
             designated: Some(NodeId(1)),

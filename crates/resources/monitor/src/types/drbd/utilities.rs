@@ -19,31 +19,29 @@ const PROMOTION_TIMEOUT: Duration = Duration::from_secs(60);
 const OUTPUT_MAX_BYTES: usize = 1 << 20;
 
 /// The utilities of a resource. Their errors are clauses that name the failed command.
-pub(super) struct Utilities {
-    pub(super) resource: String,
+#[derive(Clone)]
+pub(in crate::types) struct Utilities {
+    pub(in crate::types) resource: String,
     /// `None` for DRBD's default.
-    pub(super) config_file: Option<String>,
+    pub(in crate::types) config_file: Option<String>,
 }
 
 impl Utilities {
     /// `None` if the resource is down.
-    pub(super) async fn read_status(&self) -> Result<Option<Status>, String> {
+    pub(in crate::types) async fn read_status(&self) -> Result<Option<Status>, String> {
         let arguments = ["events2", "--now", "--statistics", &self.resource];
         Ok(Status::parse(&run_utility("drbdsetup", &arguments, QUERY_TIMEOUT).await?, &self.resource))
     }
 
     /// Reads the configuration file, and the settings that are in effect in the kernel.
-    pub(super) async fn read_settings(&self) -> Result<Settings, String> {
+    pub(in crate::types) async fn read_settings(&self) -> Result<Settings, String> {
         // With `-d`, the options of the `common` section are merged into the resource.
         let file = self.run_drbdadm(["-d", "dump"], QUERY_TIMEOUT).await?;
         let kernel =
             run_utility("drbdsetup", &["show", "--show-defaults", &self.resource], QUERY_TIMEOUT).await?;
-        let program = match Path::new(PACKAGED_PROGRAM).exists() {
-            true => PathBuf::from(PACKAGED_PROGRAM),
-            false => process::installed_program(),
-        };
         let is_installed = |word: &str| find_program(word, HANDLER_PATH).is_some();
-        let mut settings = Settings::parse(&file, &kernel, &program.to_string_lossy(), &is_installed);
+        let mut settings =
+            Settings::parse(&file, &kernel, &handler_program().to_string_lossy(), &is_installed);
         settings.handler_problem =
             check_usermode_helper(&std::fs::read_to_string(USERMODE_HELPER_PATH).unwrap_or_default())
                 .or_else(super::selinux::find_problem);
@@ -51,7 +49,7 @@ impl Utilities {
     }
 
     /// Calls `on_change` when DRBD reports a change of the resource. Returns when `drbdsetup` ends.
-    pub(super) async fn follow_events(&self, on_change: impl Fn()) -> io::Result<()> {
+    pub(in crate::types) async fn follow_events(&self, on_change: impl Fn()) -> io::Result<()> {
         let program = find_program("drbdsetup", SEARCH_PATH).ok_or(io::ErrorKind::NotFound)?;
         let mut command = tokio::process::Command::new(program);
         command.args(["events2", &self.resource]).env_clear().env("PATH", SEARCH_PATH).kill_on_drop(true);
@@ -66,18 +64,18 @@ impl Utilities {
     }
 
     /// Promotes a resource whose disk is outdated, which the agent cannot.
-    pub(super) async fn force_primary(&self) -> Result<(), String> {
+    pub(in crate::types) async fn force_primary(&self) -> Result<(), String> {
         self.run_drbdadm(["primary", "--force"], PROMOTION_TIMEOUT).await.map(drop)
     }
 
     /// Tries to demote the resource, and returns whether DRBD has refused that because a device is open.
-    pub(super) async fn is_demotion_refused(&self) -> bool {
+    pub(in crate::types) async fn is_demotion_refused(&self) -> bool {
         let demoted = self.run_drbdadm(["secondary"], QUERY_TIMEOUT).await;
         demoted.is_err_and(|why| why.contains("held open"))
     }
 
     /// Tries to take the resource down, and returns whether DRBD has refused that because a device is open.
-    pub(super) async fn is_down_refused(&self) -> bool {
+    pub(in crate::types) async fn is_down_refused(&self) -> bool {
         let stopped = run_utility("drbdsetup", &["down", &self.resource], QUERY_TIMEOUT).await;
         stopped.is_err_and(|why| why.contains("held open"))
     }
@@ -90,6 +88,15 @@ impl Utilities {
         let config = self.config_file.iter().flat_map(|file| ["-c", file.as_str()]);
         let arguments: Vec<&str> = config.chain(command).chain([self.resource.as_str()]).collect();
         run_utility("drbdadm", &arguments, timeout).await
+    }
+}
+
+/// The path of this program for a `handlers` section.
+pub(in crate::types) fn handler_program() -> PathBuf {
+    if optional_fs::may_exist(PACKAGED_PROGRAM) {
+        PACKAGED_PROGRAM.into()
+    } else {
+        process::installed_program()
     }
 }
 

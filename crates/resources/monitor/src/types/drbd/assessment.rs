@@ -7,13 +7,8 @@ use model::stored::{DataIdentity, ReplicationReport, ReplicationState};
 use resource_api::replication::{Peer, ReplicationView};
 use std::collections::BTreeSet;
 
-/// DRBD refuses to connect unrelated data itself, so the name of the resource identifies the data set.
-pub(super) fn data_identity(resource: &str) -> DataIdentity {
-    DataIdentity { id: format!("drbd:{resource}"), format: 0 }
-}
-
 /// Adds the obstacle to a demotion to a report. It is also a problem, which raises an alarm.
-pub(super) fn with_obstacle(
+pub(in crate::types) fn with_obstacle(
     report: ReplicationReport,
     resource: &str,
     obstacle: Option<String>,
@@ -25,23 +20,23 @@ pub(super) fn with_obstacle(
 }
 
 /// The state of a resource on this node. `status` must have been read after `view`.
-pub(super) struct Assessment<'a> {
-    pub(super) resource: &'a str,
+pub(in crate::types) struct Assessment<'a> {
+    pub(in crate::types) resource: &'a str,
     /// The name of this node.
-    pub(super) node: &'a str,
-    pub(super) view: &'a ReplicationView,
-    pub(super) status: &'a Status,
+    pub(in crate::types) node: &'a str,
+    pub(in crate::types) view: &'a ReplicationView,
+    pub(in crate::types) status: &'a Status,
     /// The error is the reason why the settings are unknown.
-    pub(super) settings: &'a Result<Settings, String>,
+    pub(in crate::types) settings: &'a Result<Settings, String>,
     /// DRBD has called the `split-brain` handler, and has not been connected since.
-    pub(super) has_split_brain: bool,
+    pub(in crate::types) has_split_brain: bool,
 }
 
 impl Assessment<'_> {
     /// The nodes that have every write of this primary.
     ///
     /// With unsafe settings a replica can fall behind unnoticed, so it is a member only as the target of a move.
-    pub(super) fn select_members(&self) -> BTreeSet<NodeId> {
+    pub(in crate::types) fn select_members(&self) -> BTreeSet<NodeId> {
         let is_safe = self.settings.as_ref().is_ok_and(Settings::keeps_replicas_current);
         let has_data = self.status.disk == Disk::UpToDate;
         let current = self.status.connections.iter().filter(|connection| connection.is_current());
@@ -65,7 +60,7 @@ impl Assessment<'_> {
         matching.next().filter(|_| matching.next().is_none())
     }
 
-    pub(super) fn report(&self) -> ReplicationReport {
+    pub(in crate::types) fn report(&self) -> ReplicationReport {
         let status = self.status;
         let source = status.connections.iter().find(|peer| peer.is_sync_source());
         let state = match status.disk {
@@ -93,7 +88,7 @@ impl Assessment<'_> {
         let problems: Vec<String> = problems.into_iter().flatten().collect();
         ReplicationReport {
             state,
-            identity: Some(data_identity(self.resource)),
+            identity: Some(DataIdentity::of_drbd_resource(self.resource)),
             position: None,
             is_verified: status.disk == Disk::UpToDate
                 && !status.connections.is_empty()
@@ -111,7 +106,7 @@ impl Assessment<'_> {
             && self.view.record.in_sync.iter().all(|member| *member == self.view.me)
     }
 
-    fn describe_settings(&self) -> Option<String> {
+    pub(in crate::types) fn describe_settings(&self) -> Option<String> {
         match self.settings {
             Ok(settings) => settings.describe_problem(self.resource),
             Err(why) => Some(format!("the settings of DRBD resource {} are unknown: {why}", self.resource)),

@@ -1,5 +1,6 @@
 //! Parses the output of `drbdsetup events2 --now --statistics`, which DRBD 8.4 and 9 have in common.
 
+pub(in crate::types) use replication::volume::Disk;
 use std::collections::BTreeMap;
 
 /// The replication states in which this node receives a resynchronization, or is about to.
@@ -8,69 +9,54 @@ const SYNC_TARGET_STATES: [&str; 5] =
 /// The other replication states in which the peer receives every write and lacks no earlier one.
 const REPLICATING_STATES: [&str; 3] = ["Established", "VerifyS", "VerifyT"];
 
-/// The state of a disk, from the worst to the best.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Disk {
-    /// The disk is being attached, or belongs to a disconnected peer.
-    #[default]
-    Unknown,
-    /// The disk has failed or is detached.
-    Diskless,
-    Inconsistent,
-    Outdated,
-    /// The data is intact, but has not been compared with that of the peers since the disk was attached.
-    Consistent,
-    UpToDate,
-}
-
-impl Disk {
-    fn parse(text: &str) -> Self {
-        match text {
-            "Diskless" | "Failed" | "Detaching" => Self::Diskless,
-            "Inconsistent" => Self::Inconsistent,
-            "Outdated" => Self::Outdated,
-            "Consistent" => Self::Consistent,
-            "UpToDate" => Self::UpToDate,
-            _ => Self::Unknown,
-        }
+fn parse_disk(text: &str) -> Disk {
+    match text {
+        "Diskless" | "Failed" | "Detaching" => Disk::Diskless,
+        "Inconsistent" => Disk::Inconsistent,
+        "Outdated" => Disk::Outdated,
+        "Consistent" => Disk::Consistent,
+        "UpToDate" => Disk::UpToDate,
+        _ => Disk::Unknown,
     }
 }
 
 /// The state of a resource on this node.
 #[derive(Debug, Default)]
-pub(super) struct Status {
-    pub(super) is_primary: bool,
-    pub(super) is_suspended: bool,
+pub(in crate::types) struct Status {
+    pub(in crate::types) is_primary: bool,
+    pub(in crate::types) is_suspended: bool,
     /// The worst disk of all volumes.
-    pub(super) disk: Disk,
-    pub(super) size_kib: u64,
+    pub(in crate::types) disk: Disk,
+    pub(in crate::types) size_kib: u64,
+    /// The requests that the local disks have not completed.
+    pub(in crate::types) local_requests: u64,
     /// The minor number of each volume's device.
-    pub(super) minors: Vec<u32>,
-    pub(super) connections: Vec<Connection>,
+    pub(in crate::types) minors: Vec<u32>,
+    pub(in crate::types) connections: Vec<Connection>,
 }
 
 /// The connection to one peer.
 #[derive(Debug, Default)]
-pub(super) struct Connection {
+pub(in crate::types) struct Connection {
     /// The peer's host name in DRBD 9. DRBD 8.4 has only one connection, and calls it `peer`.
-    pub(super) name: String,
-    pub(super) is_connected: bool,
+    pub(in crate::types) name: String,
+    pub(in crate::types) is_connected: bool,
     /// DRBD does not try to connect.
-    pub(super) is_standalone: bool,
-    pub(super) is_primary: bool,
-    pub(super) out_of_sync_kib: u64,
+    pub(in crate::types) is_standalone: bool,
+    pub(in crate::types) is_primary: bool,
+    pub(in crate::types) out_of_sync_kib: u64,
     /// The replication state and the peer's disk, for each volume.
     volumes: Vec<(String, Disk)>,
 }
 
 impl Connection {
     /// The worst disk of the peer.
-    pub(super) fn disk(&self) -> Disk {
+    pub(in crate::types) fn disk(&self) -> Disk {
         self.volumes.iter().map(|(_, disk)| *disk).min().unwrap_or_default()
     }
 
     /// Whether the peer has every write of this node.
-    pub(super) fn is_current(&self) -> bool {
+    pub(in crate::types) fn is_current(&self) -> bool {
         let replicates =
             |state: &str| REPLICATING_STATES.contains(&state) || SYNC_TARGET_STATES.contains(&state);
         self.is_connected
@@ -79,20 +65,34 @@ impl Connection {
     }
 
     /// Whether DRBD knows of blocks that differ and does not copy them, as after `drbdadm verify`.
-    pub(super) fn has_differing_blocks(&self) -> bool {
+    pub(in crate::types) fn has_differing_blocks(&self) -> bool {
         self.out_of_sync_kib > 0 && self.is_current() && !self.is_sync_source()
     }
 
+    /// Whether the handshake has succeeded.
+    pub(in crate::types) fn is_replicating(&self) -> bool {
+        self.volumes.iter().any(|(state, _)| state != "Off")
+    }
+
+    /// Whether the peer is connected, and neither a resynchronization nor a verification is running.
+    pub(in crate::types) fn is_established(&self) -> bool {
+        self.volumes.iter().any(|(state, _)| state == "Established")
+    }
+
+    pub(in crate::types) fn is_verifying(&self) -> bool {
+        self.volumes.iter().any(|(state, _)| state.starts_with("Verify"))
+    }
+
     /// Whether this node is being resynchronized from the peer.
-    pub(super) fn is_sync_source(&self) -> bool {
+    pub(in crate::types) fn is_sync_source(&self) -> bool {
         self.volumes.iter().any(|(state, _)| SYNC_TARGET_STATES.contains(&state.as_str()))
     }
 }
 
 impl Status {
     /// `None` if the output does not list `resource`.
-    pub(super) fn parse(output: &str, resource: &str) -> Option<Self> {
-        let (mut status, mut disks) = (None::<Self>, Vec::new());
+    pub(in crate::types) fn parse(output: &str, resource: &str) -> Option<Self> {
+        let (mut status, mut disks, mut local_requests) = (None::<Self>, Vec::new(), 0);
         let mut connections: BTreeMap<&str, Connection> = BTreeMap::new();
         for line in output.lines() {
             let mut words = line.split_whitespace();
@@ -106,7 +106,10 @@ impl Status {
                     let (is_primary, is_suspended) = (field("role") == "Primary", field("suspended") != "no");
                     status = Some(Self { is_primary, is_suspended, ..Self::default() });
                 }
-                "device" => disks.push((Disk::parse(field("disk")), number("size"), field("minor"))),
+                "device" => {
+                    local_requests = number("lower-pending").saturating_add(local_requests);
+                    disks.push((parse_disk(field("disk")), number("size"), field("minor")));
+                }
                 "connection" => {
                     let connection = connections.entry(field("peer-node-id")).or_default();
                     field("conn-name").clone_into(&mut connection.name);
@@ -118,7 +121,7 @@ impl Status {
                     let connection = connections.entry(field("peer-node-id")).or_default();
                     connection
                         .volumes
-                        .push((field("replication").to_owned(), Disk::parse(field("peer-disk"))));
+                        .push((field("replication").to_owned(), parse_disk(field("peer-disk"))));
                     connection.out_of_sync_kib =
                         connection.out_of_sync_kib.saturating_add(number("out-of-sync"));
                 }
@@ -130,12 +133,18 @@ impl Status {
             size_kib: disks.iter().fold(0, |sum, (_, size, _)| size.saturating_add(sum)),
             minors: disks.iter().filter_map(|(.., minor)| minor.parse().ok()).collect(),
             connections: connections.into_values().collect(),
+            local_requests,
             ..status?
         })
     }
 
+    /// Whether DRBD neither is connected nor tries to connect.
+    pub(in crate::types) fn is_standalone(&self) -> bool {
+        self.connections.iter().all(|peer| peer.is_standalone)
+    }
+
     /// Whether every peer is connected.
-    pub(super) fn is_connected(&self) -> bool {
+    pub(in crate::types) fn is_connected(&self) -> bool {
         !self.connections.is_empty() && self.connections.iter().all(|peer| peer.is_connected)
     }
 }

@@ -1,0 +1,110 @@
+//! Takeovers and repairs after the loss of a node, the link or a disk.
+
+use super::*;
+
+/// Adds or deletes the rules that drop DRBD's packets. The cluster's own traffic passes.
+fn filter_replication(node: Node<'_>, verb: &str) {
+    node.sh(&format!("for end in dport sport; do ip rule {verb} ipproto tcp $end 7800-7999 blackhole; done"));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn volume_keeps_synced_writes_through_power_failures_a_partition_and_a_frozen_daemon() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = start_pair(&cluster);
+    let acknowledged = read_acknowledged(n1);
+    n1.host().kill().unwrap();
+    wait_until_serving(n2);
+    assert_records(n2, &acknowledged);
+    n1.host().start().unwrap();
+    wait_until_green(n2);
+
+    // The monitor is frozen too, so the service keeps running. So does a writer outside the group.
+    let boot_ids = || [n1, n2].map(|node| node.sh("cat /proc/sys/kernel/random/boot_id"));
+    let booted = boot_ids();
+    n2.write_script("/run/outside", "#!/bin/sh\ncd /srv/data; while n=$((n+1)); do echo o$n. >>records && sync records && echo o$n. >>/run/acknowledged; sleep 1; done");
+    n2.sh("systemd-run --unit outside /run/outside; pkill -STOP -f 'steadfast (run|monitor)$'");
+    wait_until_serving(n1);
+    n2.sh("pkill -CONT -f 'steadfast (run|monitor)$'");
+    wait_until_green(n1);
+    assert_records(n1, &n2.sh("if systemctl -q is-active outside; then exit 1; fi; cat /run/acknowledged"));
+
+    cluster.others(n1).into_iter().for_each(|other| cluster.cut_between(n1, other));
+    wait_until_serving(n2);
+    cluster.lab().heal().unwrap();
+    wait_until_green(n2);
+    assert_records(n2, &n1.sh("cat /run/acknowledged"));
+    assert_eq!(boot_ids(), booted);
+
+    let acknowledged = read_acknowledged(n2);
+    n2.host().freeze().unwrap();
+    [n1, n2].into_iter().for_each(|node| node.host().kill().unwrap());
+    n1.host().start().unwrap();
+    wait_until_serving(n1);
+    assert_records(n1, &acknowledged);
+    n2.host().start().unwrap();
+    wait_until_green(n1);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn volume_promotes_a_stale_replica_and_discards_diverged_writes_only_with_consent() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = start_pair(&cluster);
+    filter_replication(n1, "add");
+    n1.sh("echo only-on-n1 | dd of=/srv/data/diverged conv=fsync");
+    assert_eq!(members(&n1.status()), ["n1"], "the write waits for the removal of the replica");
+    wait_for_alarm(n1, "cannot reach n1 at 10.99.0.1:7");
+    n1.host().kill().unwrap();
+    wait_for_alarm(n2, "no instance is promoted");
+    n2.sh("if mountpoint -q /srv/data; then exit 1; fi");
+    n2.ok("group promote app --on n2 --accept-data-loss");
+    wait_until_serving(n2);
+    n1.host().start().unwrap();
+    wait_for_alarm(n2, "`steadfast group reclone app.volume --on n1` discards them");
+
+    n1.ok("node drain n1");
+    n1.run("volume export srv-data /root/rescued").refused(&["stale", "--allow-stale"]);
+    n1.ok("volume export srv-data /root/rescued --allow-stale");
+    assert_eq!(n1.sh("cat /root/rescued/diverged"), "only-on-n1\n");
+    n1.ok("node resume n1");
+    wait_for_alarm(n2, "discards them");
+    n2.ok("group reclone app.volume --on n1");
+    wait_until_green(n2);
+    let acknowledged = read_acknowledged(n2);
+    move_service(n1);
+    assert_records(n1, &acknowledged);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn volume_heals_after_a_lost_link_a_failed_disk_and_a_deleted_file_and_reports_differences() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = start_pair(&cluster);
+    let generation = n1.group("app").generation;
+    filter_replication(n2, "add");
+    wait_for_status(n1, "the replica has left the set", |status| members(status) == ["n1"]);
+    filter_replication(n2, "del");
+    wait_until_green(n1);
+    assert_eq!(n1.group("app").generation, generation);
+
+    // DRBD's fault injection fails every write of data.
+    n1.sh("cd /sys/module/drbd/parameters; echo 16 >enable_faults; echo 100 >fault_rate");
+    wait_until_serving(n2);
+    n1.sh("echo 0 >/sys/module/drbd/parameters/fault_rate");
+    wait_until_green(n2);
+
+    n2.sh(&format!("rm -r {VOLUME_DIR}"));
+    wait_until_green(n1);
+    assert_records(n1, &[n1, n2].map(|node| node.sh("cat /run/acknowledged")).concat());
+
+    n2.sh(&format!("dd if=/dev/urandom of={VOLUME_DIR}/data.img bs=4k seek=8000 count=1 conv=notrunc,fsync"));
+    n1.apply(&format!("{CONFIGURATION}verify_interval = \"10s\"\n")).ok();
+    wait_for_alarm(n1, "blocks that differ on n2");
+    n1.ok("group reclone app --on n2");
+    wait_until_green(n1);
+
+    n1.sh(&format!("systemd-run --unit holder sh -c \"exec sleep 1000 3</dev/drbd{MINOR}\""));
+    n1.run("group move app --to n2").refused(&["(sleep) has /dev/drbd"]);
+    wait_until_serving(n1);
+}

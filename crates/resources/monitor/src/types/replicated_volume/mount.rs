@@ -1,0 +1,219 @@
+//! `replicated-volume`: mounts the volume of which this node is the primary, and fills it at its first start.
+//!
+//! The file system is mounted in a private directory, and each of its directories is bound to its mount point. A stop
+//! does not fail if something keeps the file system open, because DRBD then refuses the demotion.
+
+use super::device::{device_number, device_path, signal_users};
+use super::{parse_settings, to_outcome};
+use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
+use crate::types::params;
+use crate::types::physical_disk::{mounts, options, users};
+use model::desired::VolumeSettings;
+use replication::volume::Standing;
+use resource_api::{Instance, Outcome, TypeDescription, Verb};
+use rustix::io::Errno;
+use rustix::mount::{UnmountFlags, mount, mount_bind, unmount};
+use rustix::process::Signal;
+use std::ffi::CString;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, file_system, run_blocking};
+
+/// The time between SIGTERM and SIGKILL for the processes that still use the volume.
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
+/// The time that killed processes have to exit before the mount is detached.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const UNMOUNT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The volume is degraded once this share of its blocks or inodes is in use.
+const ALARM_PERCENT: u64 = 90;
+
+pub(in crate::types) struct ReplicatedVolume;
+
+impl ResourceType for ReplicatedVolume {
+    fn describe(&self) -> Future<Result<TypeDescription, String>> {
+        params::describe("replicated-volume")
+    }
+
+    fn open(&self, instance: &Instance, context: &Arc<MonitorContext>) -> Result<Arc<dyn Resource>, Outcome> {
+        let (settings, options) =
+            (parse_settings(instance)?, params::string_list(instance, "options")?.to_vec());
+        let is_source = settings.source.as_ref().is_some_and(|source| source.as_str() == context.place.node);
+        Ok(Arc::new(VolumeMount { volume: LocalVolume::new(&settings.name), settings, options, is_source }))
+    }
+}
+
+struct VolumeMount {
+    settings: VolumeSettings,
+    options: Vec<String>,
+    volume: LocalVolume,
+    /// The parameter `source` names this node.
+    is_source: bool,
+}
+
+impl Resource for VolumeMount {
+    fn call(self: Arc<Self>, request: Request) -> Future<Outcome> {
+        Box::pin(async move {
+            to_outcome(match request.verb {
+                Verb::Validate => Ok(Outcome::done()),
+                Verb::Probe => self.probe().await,
+                Verb::LooksAlive | Verb::IsAlive => self.check().await,
+                Verb::Online => self.start().await,
+                Verb::Offline => self.stop(GRACE_PERIOD.min(request.deadline / 2)).await,
+                Verb::Terminate => self.stop(Duration::ZERO).await,
+                other => return unimplemented(other),
+            })
+        })
+    }
+}
+
+/// The canonical path, if the topmost mount at `path` is of this device.
+async fn find_own_mount(path: &Path, minor: u32) -> io::Result<Option<PathBuf>> {
+    let find = move |path: &Path| {
+        let mount = mounts::find_mount_at(&optional_fs::canonical_path(path)?.unwrap_or_default())?;
+        Ok(mount.filter(|mount| mount.device == device_number(minor)).map(|mount| mount.mount_point))
+    };
+    run_blocking("inspect", path, find).await
+}
+
+impl VolumeMount {
+    fn root(&self) -> PathBuf {
+        self.volume.runtime_path(RuntimeFile::Mount)
+    }
+
+    /// All mount points, in the order in which they are unmounted.
+    fn list_mount_points(&self) -> Vec<PathBuf> {
+        self.settings.directories().map(PathBuf::from).chain([self.root()]).collect()
+    }
+
+    /// Reads only the mount table, because the I/O of a replaced primary is suspended.
+    async fn probe(&self) -> io::Result<Outcome> {
+        let Some(minor) = self.volume.read_minor()? else { return Ok(Outcome::not_running()) };
+        let (all, mut missing) = (self.list_mount_points(), Vec::new());
+        for path in &all {
+            missing.extend(find_own_mount(path, minor).await?.is_none().then_some(path));
+        }
+        match missing.first() {
+            None => Ok(Outcome::running()),
+            Some(_) if missing.len() == all.len() => Ok(Outcome::not_running()),
+            Some(path) => Err(io::Error::other(format!("the volume is not mounted at {}", path.display()))),
+        }
+    }
+
+    /// Syncs a write to both replicas, and measures the free space.
+    async fn check(&self) -> io::Result<Outcome> {
+        let outcome = self.probe().await?;
+        if !outcome.is_success() {
+            return Ok(outcome);
+        }
+        let (probe_file, mount_point) = (self.root().join("probe"), &self.settings.mount_point);
+        let write = move |_: &Path| {
+            let file = File::options().write(true).create(true).truncate(false).open(probe_file)?;
+            file.write_all_at(b"The health check overwrites this file.\n", 0)
+                .and_then(|()| file.sync_data())?;
+            Ok(rustix::fs::fstatvfs(&file)?)
+        };
+        let space = run_blocking("sync a write to", mount_point, write).await?;
+        let kinds = [("space", space.f_bavail, space.f_blocks), ("inodes", space.f_favail, space.f_files)];
+        Ok(match kinds.into_iter().find(|(_, free, all)| free * 100 < all * (100 - ALARM_PERCENT)) {
+            Some((kind, ..)) => outcome.with_degradation(&format!(
+                "{} has used over {ALARM_PERCENT} % of its {kind}; raise `size`, or delete files",
+                mount_point.display()
+            )),
+            None => outcome,
+        })
+    }
+
+    async fn start(&self) -> io::Result<Outcome> {
+        let promoted = self.volume.read_runtime(RuntimeFile::Promoted)?.and(self.volume.read_minor()?);
+        let minor = promoted.ok_or_else(|| io::Error::other("this node is not the primary of the volume"))?;
+        let creation = self.volume.read_state().await?.filter(|state| state.standing == Standing::Creating);
+        if creation.is_some() {
+            // The originals may have changed since an earlier attempt.
+            self.stop(Duration::ZERO).await?;
+            file_system::format(&self.volume, &device_path(minor)).await?;
+        }
+        if find_own_mount(&self.root(), minor).await?.is_none() {
+            file_system::repair_if_damaged(&self.volume, &device_path(minor)).await?;
+            self.mount_root(minor).await?;
+        }
+        let directories = file_system::list_directories(&self.volume, &self.settings);
+        for (directory, inner) in &directories {
+            if !run_blocking("inspect", inner, |path| optional_fs::is_present(path)).await? {
+                let is_added = self.is_source && *directory != self.settings.mount_point;
+                self.import(directory, inner, creation.is_some() || is_added).await?;
+            }
+        }
+        if let Some(state) = creation {
+            self.volume.write_state(ReplicaState { standing: Standing::Current, ..state }).await?;
+        }
+        for (directory, inner) in directories {
+            if find_own_mount(directory, minor).await?.is_none() {
+                // A service's user may own a directory above the mount point, and must not choose where it appears.
+                let bind = |path: &Path| {
+                    let target = confined::Dir::open_or_create(path, 0o755)?;
+                    Ok(mount_bind(inner, confined::descriptor_path(&target))?)
+                };
+                run_blocking("mount the volume at", directory, bind).await?;
+            }
+        }
+        Ok(Outcome { text: self.check().await?.text, ..Outcome::done() })
+    }
+
+    async fn mount_root(&self, minor: u32) -> io::Result<()> {
+        let (root, (flags, options)) = (self.root(), options::mount_options("ext4", &self.options));
+        let mount_device = move |device: &Path| {
+            std::fs::create_dir_all(&root)?;
+            let mounted = mount(device, &root, "ext4", flags, CString::new(options)?.as_c_str());
+            mounted.map_err(|error| io::Error::other(format!("{error}; check `options`, and see `dmesg`")))
+        };
+        run_blocking("mount", &device_path(minor), mount_device).await
+    }
+
+    async fn import(&self, directory: &Path, inner: &Path, is_allowed: bool) -> io::Result<()> {
+        let name = directory.display();
+        if !is_allowed {
+            return Err(io::Error::other(format!(
+                "the volume does not have {name}, and only `source` may copy it in"
+            )));
+        }
+        let find =
+            |path: &Path| Ok(optional_fs::canonical_path(path)?.map(|it| users::directory_writers(&it)));
+        match run_blocking("inspect", directory, find).await?.unwrap_or_default().as_slice() {
+            [] => file_system::import(&self.volume, directory, inner).await,
+            writers => Err(io::Error::other(format!(
+                "{name} is not copied while {} can write to a file in it; stop that process",
+                users::format_list(writers)
+            ))),
+        }
+    }
+
+    async fn stop(&self, grace: Duration) -> io::Result<Outcome> {
+        let Some(minor) = self.volume.read_minor()? else { return Ok(Outcome::done()) };
+        let (began, mut terminated) = (Instant::now(), Vec::new());
+        for path in self.list_mount_points() {
+            while let Some(path) = find_own_mount(&path, minor).await? {
+                let is_overdue = began.elapsed() >= grace + EXIT_TIMEOUT;
+                let flags = if is_overdue { UnmountFlags::DETACH } else { UnmountFlags::empty() };
+                let is_busy = move |path: &Path| match unmount(path, flags) {
+                    Ok(()) | Err(Errno::INVAL) => Ok(false),
+                    Err(Errno::BUSY) => Ok(true),
+                    Err(error) => Err(error.into()),
+                };
+                if run_blocking("unmount", &path, is_busy).await? {
+                    if began.elapsed() >= grace {
+                        signal_users(minor, Signal::KILL).await?;
+                    } else if terminated.is_empty() {
+                        terminated = signal_users(minor, Signal::TERM).await?;
+                    }
+                    sleep(UNMOUNT_RETRY_DELAY).await;
+                }
+            }
+        }
+        Ok(Outcome { text: users::describe_terminated(&terminated), ..Outcome::done() })
+    }
+}

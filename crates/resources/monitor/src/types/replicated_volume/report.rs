@@ -1,0 +1,173 @@
+//! Describes a replica to the daemon: whether it can be promoted, and what needs an administrator.
+
+use super::link::{Endpoints, find_partner};
+use super::observation::Observation;
+use super::replica::LocalReplica;
+use crate::types::drbd::status::Disk;
+use model::GroupName;
+use model::stored::{ReplicationReport, ReplicationState};
+use replication::volume::Standing;
+use resource_api::replication::ReplicationView;
+use std::io;
+use std::time::Duration;
+use tokio::time::Instant;
+use volume_storage::run_blocking;
+
+/// The time between two attempts to connect after DRBD has refused a connection.
+const CONNECT_RETRY_DELAY: Duration = Duration::from_secs(4);
+/// A replica reports a connection that does not succeed within this time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// One refusal is normal if the nodes learn of a new secret at different times.
+const REFUSALS_MAX: u32 = 1;
+
+/// The attempts to connect since the last connection.
+#[derive(Default)]
+pub(super) struct LinkHistory {
+    waiting_since: Option<Instant>,
+    attempted_at: Option<Instant>,
+    refusals: u32,
+}
+
+impl LinkHistory {
+    pub(super) fn observe(&mut self, found: &Observation) {
+        // DRBD is also connected during a handshake that it then refuses.
+        if found.peer().is_some_and(|peer| peer.is_connected && peer.is_replicating()) {
+            *self = Self::default();
+        } else if found.endpoints.is_some() {
+            self.waiting_since.get_or_insert_with(Instant::now);
+        }
+    }
+
+    /// Returns whether an attempt is due.
+    pub(super) fn begin_attempt(&mut self, found: &Observation) -> bool {
+        let was_refused = found.endpoints.is_some();
+        let is_due = !was_refused || self.attempted_at.is_none_or(|at| at.elapsed() >= CONNECT_RETRY_DELAY);
+        if is_due {
+            self.attempted_at = Some(Instant::now());
+            self.refusals += u32::from(was_refused);
+        }
+        is_due
+    }
+}
+
+pub(super) struct Reporter<'a> {
+    pub(super) replica: &'a LocalReplica,
+    /// The configured name of the group.
+    pub(super) group: &'a GroupName,
+    pub(super) node: &'a str,
+    pub(super) view: &'a ReplicationView,
+    pub(super) found: &'a Observation,
+    pub(super) link: &'a LinkHistory,
+}
+
+impl Reporter<'_> {
+    /// `trouble` is the failure of the latest step or chore.
+    pub(super) async fn create_report(&self, trouble: Option<io::Error>) -> io::Result<ReplicationReport> {
+        let Observation { status, state: stored, .. } = self.found;
+        let (report, settings) =
+            self.replica.record.assess(self.view, status, |it| (it.report(), it.describe_settings()));
+        let state = self.derive_state(report.state).await?;
+        let problem = trouble.map(|error| error.to_string()).or_else(|| self.describe_disk(state));
+        let is_verified = report.is_verified && status.is_connected();
+        Ok(ReplicationReport {
+            state,
+            identity: report.identity.filter(|_| state != ReplicationState::Empty),
+            // Members that start together are compared, so that one that was restored from a snapshot does not win.
+            position: (state == ReplicationState::Disconnected && !is_verified).then_some(stored.position),
+            problem: problem.or_else(|| self.describe_link()).or(settings.filter(|_| status.is_connected())),
+            is_verified,
+            ..report
+        })
+    }
+
+    /// `of_drbd` is the state that follows from DRBD's status alone.
+    async fn derive_state(&self, of_drbd: ReplicationState) -> io::Result<ReplicationState> {
+        let (record, status) = (&self.view.record, &self.found.status);
+        Ok(match self.found.state.standing {
+            _ if status.is_primary
+                || status.disk == Disk::Diskless
+                || of_drbd == ReplicationState::Cloning =>
+            {
+                of_drbd
+            }
+            Standing::Creating if record.in_sync.contains(&self.view.me) => ReplicationState::Disconnected,
+            Standing::Blank | Standing::Creating => {
+                match record.identity.is_none() && self.is_source().await? {
+                    true => ReplicationState::Idle,
+                    false => ReplicationState::Empty,
+                }
+            }
+            _ if status.disk == Disk::Inconsistent && self.view.designated.is_some() => {
+                ReplicationState::Recovering
+            }
+            _ if status.disk == Disk::Inconsistent => ReplicationState::Blocked,
+            _ if record.identity.is_none() || !self.found.is_promotable() => ReplicationState::Idle,
+            _ => of_drbd,
+        })
+    }
+
+    /// Whether this node has the files for a new volume.
+    async fn is_source(&self) -> io::Result<bool> {
+        let settings = &self.replica.settings;
+        if let Some(source) = &settings.source {
+            return Ok(source.as_str() == self.node);
+        }
+        for directory in settings.directories() {
+            if run_blocking("inspect", directory, |path| Ok(!optional_fs::list_dir(path)?.is_empty())).await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn describe_disk(&self, state: ReplicationState) -> Option<String> {
+        let problem = match self.found.status.disk {
+            Disk::Diskless => "the disk of the volume has failed; see `dmesg`",
+            Disk::Inconsistent if state == ReplicationState::Blocked => {
+                "the replica is incomplete, because its synchronization was interrupted; start the other node"
+            }
+            _ if self.found.status.is_suspended => {
+                "writes wait until the lost replica has left the in-sync set"
+            }
+            _ if self.found.status.is_primary && self.found.state.standing == Standing::Creating => {
+                "replication begins when the first start of the service has copied its files in"
+            }
+            _ => return None,
+        };
+        Some(problem.to_owned())
+    }
+
+    fn describe_link(&self) -> Option<String> {
+        let Self { replica, group, node, view, found, link } = *self;
+        let Some((partner, endpoints)) = find_partner(view).zip(Endpoints::select(view, &replica.settings))
+        else {
+            return Some(
+                "the volume has no second node; add one to the cluster and to `possible_owners`".to_owned(),
+            );
+        };
+        let peer = &partner.name;
+        if found.status.is_primary {
+            return (found.peer()?.has_differing_blocks()).then(|| {
+                format!(
+                    "the verification has found blocks that differ on {peer}; check both disks, and to keep the data of \
+                     {node}, run `steadfast group reclone {group} --on {peer}`"
+                )
+            });
+        }
+        let is_overdue = link.waiting_since.is_some_and(|since| since.elapsed() >= CONNECT_TIMEOUT);
+        match link.refusals > REFUSALS_MAX {
+            _ if view.designated != Some(partner.id) => None,
+            true => Some(format!(
+                "DRBD refuses to connect to {peer}; if `dmesg` shows a split brain or unrelated data, this replica has writes \
+                 that {peer} lacks, and `steadfast group reclone {group} --on {node}` discards them"
+            )),
+            false if is_overdue => Some(format!(
+                "the replica cannot reach {peer} at {}; unless {peer} is still copying files in, allow that TCP port in both \
+                 directions",
+                endpoints.remote
+            )),
+            false => None,
+        }
+    }
+}
