@@ -56,7 +56,7 @@ impl Request {
     pub fn apply(&self, spec: &ClusterSpec, view: &mut View) {
         match self {
             Self::Move(group, to) => {
-                with_replicas(spec, group).for_each(|it| request_move(group_mut(view, it), to))
+                with_replicas(spec, group).for_each(|it| request_move(group_mut(view, it), to));
             }
             Self::Promote(group, on) => {
                 with_replicas(spec, group).take(1).for_each(|it| assume_promotable(group_mut(view, it), on));

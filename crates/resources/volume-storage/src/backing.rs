@@ -163,7 +163,7 @@ impl Storage {
             Backing::Directory(path) => files::delete(path, &self.name).await?,
             Backing::VolumeGroup(group) => logical_volumes::delete(group, &self.name).await?,
             Backing::Device(path) if matches!(self.is_present().await, Ok(true)) => {
-                device::erase(path).await?
+                device::erase(path).await?;
             }
             Backing::Device(_) => {}
         }

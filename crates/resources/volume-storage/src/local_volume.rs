@@ -36,6 +36,8 @@ pub struct ReplicaState {
     pub position: LogPosition,
     /// The Unix time of the latest complete comparison or copy, in seconds.
     pub verified_at_secs: u64,
+    /// The device UUID in DRBD's metadata. The other fields describe only the storage that has it.
+    pub storage_id: u64,
 }
 
 impl ReplicaState {
@@ -44,6 +46,7 @@ impl ReplicaState {
         standing: Standing::Blank,
         position: LogPosition { timeline: 0, offset: 0 },
         verified_at_secs: 0,
+        storage_id: 0,
     };
 
     /// The standing as one word.
@@ -58,12 +61,17 @@ impl ReplicaState {
         let (standing, _) = *STANDINGS.iter().find(|(_, known)| *known == name)?;
         let mut number = || words.next()?.parse().ok();
         let position = LogPosition { timeline: number()?, offset: number()? };
-        Some(Self { standing, position, verified_at_secs: number()? })
+        Some(Self { standing, position, verified_at_secs: number()?, storage_id: number()? })
     }
 
     fn to_line(self) -> String {
         let LogPosition { timeline, offset } = self.position;
-        let words = format!("{} {timeline} {offset} {}", self.standing_name(), self.verified_at_secs);
+        let words = format!(
+            "{} {timeline} {offset} {} {}",
+            self.standing_name(),
+            self.verified_at_secs,
+            self.storage_id
+        );
         format!("{words:0$}\n", STATE_BYTES - 1)
     }
 }
@@ -285,11 +293,12 @@ mod tests {
                 standing,
                 position: LogPosition { timeline: 3, offset: 17 },
                 verified_at_secs: 9,
+                storage_id: 5,
             };
             volume.write_state(state).await.unwrap();
             assert_eq!(
                 fs::read_to_string(&state_file).unwrap(),
-                format!("{:127}\n", format!("{word} 3 17 9"))
+                format!("{:127}\n", format!("{word} 3 17 9 5"))
             );
             assert_eq!(volume.read_state().await.unwrap(), Some(state));
         }

@@ -316,7 +316,7 @@ impl GroupStatus {
         let (dirs, owner) = (Vec::from_iter(dirs), self.owner.as_deref()?);
         (!dirs.is_empty()).then(|| {
             format!(
-                "{} keeps state in {} on {owner}, which a move or a takeover leaves behind. Put it on a disk of the \
+                "{} keeps state in {} on {owner}, which a move or a takeover leaves behind. Put it on a `replicated-volume` or a disk of the \
                  group, keep the group there with `possible_owners = [\"{owner}\"]`, or accept the loss with \
                  `disposable = {dirs:?}`",
                 self.name,

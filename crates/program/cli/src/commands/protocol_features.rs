@@ -35,6 +35,7 @@ const FEATURES: [(u32, &[&str]); 4] = [
             "services are observed: one that escapes its gate now needs a watchdog or a fence device",
             "standbys are compared with the owner, also by probes (`network_probes = false` disables those)",
             "PostgreSQL: `service_timeout`, `reads_from` and `steadfast group reclone`",
+            "`without_quorum`, and the resource type `replicated-volume`",
         ],
     ),
 ];

@@ -3,6 +3,7 @@
 // needs-packages-full: acl, drbd-utils, e2fsprogs, user-mode-linux
 
 mod faults;
+mod neighbours;
 mod recipes;
 mod setup;
 

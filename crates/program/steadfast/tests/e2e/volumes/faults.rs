@@ -108,3 +108,35 @@ fn volume_heals_after_a_lost_link_a_failed_disk_and_a_deleted_file_and_reports_d
     n1.run("group move app --to n2").refused(&["(sleep) has /dev/drbd"]);
     wait_until_serving(n1);
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn volume_notices_an_unusable_mount_and_backing_files_that_reappear() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = start_pair(&cluster);
+    n1.sh("mount -o remount,bind,ro /srv/data");
+    wait_for_status(n1, "the volume is writable", |_| {
+        n1.sh("grep ' /srv/data ' /proc/mounts || true").contains(" rw,")
+    });
+    n1.ok("resource clear app/data");
+    wait_until_green(n1);
+
+    n2.sh(&format!("mv {VOLUME_DIR}/*.img /root"));
+    wait_for_status(n1, "the replica is created again", |_| {
+        n2.sh(&format!("ls {VOLUME_DIR}")).contains("metadata.img")
+    });
+    wait_until_green(n1);
+    let acknowledged = read_acknowledged(n1);
+    n2.sh("systemctl disable steadfast; sync");
+    n1.host().freeze().unwrap();
+    [n2, n1].into_iter().for_each(|node| node.host().kill().unwrap());
+    n2.host().start().unwrap();
+    n2.sh(&format!("mv /root/*.img {VOLUME_DIR}; systemctl start steadfast"));
+    wait_for_status(n2, "the replica is suspect", |_| {
+        n2.sh(&format!("cat {VOLUME_DIR}/state")).starts_with("suspect")
+    });
+    wait_for_alarm(n2, "no instance is promoted");
+    n1.host().start().unwrap();
+    wait_until_serving(n1);
+    assert_records(n1, &acknowledged);
+}

@@ -63,7 +63,7 @@ fn volume_recipe_of_samba_keeps_a_file() {
 fn volume_recipe_of_postfix_keeps_a_message() {
     // The package creates this file from the answers to its questions.
     follow_recipe(&own_kernels!(2 of 3), "Postfix", |node| {
-        drop(node.sh("cp /usr/share/postfix/main.cf.debian /etc/postfix/main.cf; systemctl daemon-reload"))
+        node.sh("cp /usr/share/postfix/main.cf.debian /etc/postfix/main.cf; systemctl daemon-reload");
     });
 }
 

@@ -106,10 +106,13 @@ fn open_files(pid: i32) -> impl Iterator<Item = String> {
 fn is_on_device(link: &str, device: &str) -> bool {
     // Pipes and sockets are not on a disk and have no path.
     let has_path = fs::read_link(link).is_ok_and(|to| to.is_absolute());
-    // STATX_DONT_SYNC uses cached attributes, so an unreachable file server is not contacted.
-    has_path
-        && statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::TYPE)
-            .is_ok_and(|file| format!("{}:{}", file.stx_dev_major, file.stx_dev_minor) == device)
+    has_path && is_path_on_device(Path::new(link), device)
+}
+
+/// Uses cached attributes, so an unreachable file server is not contacted.
+pub(in crate::types) fn is_path_on_device(path: &Path, device: &str) -> bool {
+    statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::TYPE)
+        .is_ok_and(|file| format!("{}:{}", file.stx_dev_major, file.stx_dev_minor) == device)
 }
 
 /// Whether `link` is a descriptor of the raw device.

@@ -11,12 +11,13 @@ use crate::types::physical_disk::users;
 use model::desired::VolumeSettings;
 use rustix::process::Signal;
 use std::ffi::OsStr;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use volume_storage::backing::{Disks, Storage};
-use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, run_program};
+use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, Standing, run_program};
 
 /// A resynchronization takes 20 MB/s or more, also while the volume is in use.
 const DISK_OPTIONS: [&str; 5] = [
@@ -119,13 +120,34 @@ impl Device {
             Some(device) => (device.display().to_string(), "flex-external", "flexible"),
             None => (data.clone(), "internal", "internal"),
         };
-        if self.volume.read_state().await?.is_none() {
-            run_program("drbdmeta", &[&"--force", &minor, &"v08", &metadata, &layout, &"create-md"]).await?;
-            self.volume.write_state(ReplicaState::BLANK).await?;
-        }
-        run_program("drbdmeta", &[&minor, &"v08", &metadata, &layout, &"apply-al"]).await?;
+        self.prepare_metadata(&["--force", &minor, "v08", &metadata, layout]).await?;
         let size = size_option(size_bytes);
         self.run_command("attach", &[&[&data, &metadata, index, &size][..], &DISK_OPTIONS].concat()).await
+    }
+
+    /// `target` are the arguments that select the metadata for `drbdmeta`.
+    async fn prepare_metadata(&self, target: &[&str]) -> io::Result<()> {
+        if let Some(state) = self.volume.read_state().await? {
+            let text = run_utility("drbdmeta", &[target, &["read-dev-uuid"]].concat()).await?;
+            let storage_id = u64::from_str_radix(&text, 16).map_err(io::Error::other)?;
+            // An earlier replica has reappeared, for example on a disk that was not mounted for a while.
+            if storage_id != state.storage_id {
+                self.volume
+                    .write_state(ReplicaState {
+                        standing: Standing::Suspect,
+                        storage_id,
+                        ..ReplicaState::BLANK
+                    })
+                    .await?;
+            }
+        } else {
+            let storage_id = RandomState::new().hash_one(target);
+            run_utility("drbdmeta", &[target, &["create-md"]].concat()).await?;
+            run_utility("drbdmeta", &[target, &["write-dev-uuid", &format!("{storage_id:016X}")]].concat())
+                .await?;
+            self.volume.write_state(ReplicaState { storage_id, ..ReplicaState::BLANK }).await?;
+        }
+        run_utility("drbdmeta", &[target, &["apply-al"]].concat()).await.map(drop)
     }
 
     /// Without a connection, the peer is assumed to have room. It grows its storage before it connects.
@@ -196,8 +218,12 @@ impl Device {
 }
 
 async fn run_drbdsetup(arguments: &[&str]) -> io::Result<()> {
+    run_utility("drbdsetup", arguments).await.map(drop)
+}
+
+async fn run_utility(name: &str, arguments: &[&str]) -> io::Result<String> {
     let arguments: Vec<_> = arguments.iter().map(|it| it as &(dyn AsRef<OsStr> + Sync)).collect();
-    run_program("drbdsetup", &arguments).await.map(drop)
+    run_program(name, &arguments).await
 }
 
 fn size_option(size_bytes: u64) -> String {

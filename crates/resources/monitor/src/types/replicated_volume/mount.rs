@@ -11,6 +11,7 @@ use crate::types::physical_disk::{mounts, options, users};
 use model::desired::VolumeSettings;
 use replication::volume::Standing;
 use resource_api::{Instance, Outcome, TypeDescription, Verb};
+use rustix::fs::Access;
 use rustix::io::Errno;
 use rustix::mount::{UnmountFlags, mount, mount_bind, unmount};
 use rustix::process::Signal;
@@ -22,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, file_system, run_blocking};
+use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, file_system, run_blocking, run_program};
 
 /// The time between SIGTERM and SIGKILL for the processes that still use the volume.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
@@ -71,11 +72,14 @@ impl Resource for VolumeMount {
     }
 }
 
-/// The canonical path, if the topmost mount at `path` is of this device.
+/// The canonical path, if the topmost mount at `path` is of this device, and no mount of a parent hides it.
 async fn find_own_mount(path: &Path, minor: u32) -> io::Result<Option<PathBuf>> {
     let find = move |path: &Path| {
         let mount = mounts::find_mount_at(&optional_fs::canonical_path(path)?.unwrap_or_default())?;
-        Ok(mount.filter(|mount| mount.device == device_number(minor)).map(|mount| mount.mount_point))
+        let device = device_number(minor);
+        Ok(mount
+            .filter(|mount| mount.device == device && users::is_path_on_device(path, &device))
+            .map(|mount| mount.mount_point))
     };
     run_blocking("inspect", path, find).await
 }
@@ -109,6 +113,10 @@ impl VolumeMount {
         let outcome = self.probe().await?;
         if !outcome.is_success() {
             return Ok(outcome);
+        }
+        for directory in self.settings.directories() {
+            let check_access = |path: &Path| Ok(rustix::fs::access(path, Access::WRITE_OK)?);
+            run_blocking("write to", directory, check_access).await?;
         }
         let (probe_file, mount_point) = (self.root().join("probe"), &self.settings.mount_point);
         let write = move |_: &Path| {
@@ -194,6 +202,10 @@ impl VolumeMount {
 
     async fn stop(&self, grace: Duration) -> io::Result<Outcome> {
         let Some(minor) = self.volume.read_minor()? else { return Ok(Outcome::done()) };
+        if let Some(root) = find_own_mount(&self.root(), minor).await? {
+            // A frozen file system would keep the device open after the unmount. The command fails for any other.
+            drop(run_program("fsfreeze", &[&"--unfreeze", &root]).await);
+        }
         let (began, mut terminated) = (Instant::now(), Vec::new());
         for path in self.list_mount_points() {
             while let Some(path) = find_own_mount(&path, minor).await? {
