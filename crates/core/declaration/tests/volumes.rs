@@ -17,7 +17,11 @@ fn parse(groups: &str) -> Result<ClusterSpec, String> {
 }
 
 fn settings(spec: &ClusterSpec, group: &str) -> VolumeSettings {
-    spec.volume_replicas_of(&group.parse().unwrap()).unwrap().resources[0].volume_settings().unwrap()
+    spec.volume_replicas_of(&group.parse().expect("the name is valid"))
+        .expect("the group has a volume")
+        .resources[0]
+        .volume_settings()
+        .expect("the parameters are valid")
 }
 
 #[test]

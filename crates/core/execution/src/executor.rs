@@ -12,7 +12,7 @@
 use crate::arbitrated::recording;
 use crate::migration;
 use crate::order::{InstanceReport, Order, Reports, is_newcomer_failure};
-use crate::primaries::{is_superseded, would_lose_designation};
+use crate::primaries::{has_vacant_designation, is_superseded, would_lose_designation};
 use model::stored::{ClusterState, Command, GroupRecord, OwnershipRecord, OwnershipStage};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, ResourceName, Revision};
 use planner::{Action, NodeAvailability, Plan, State, Step};
@@ -508,14 +508,8 @@ impl ExecutorInputs<'_> {
         let copy = record.ownerships.get(&node);
         let generation = copy.map_or(Generation(0), |copy| copy.generation);
         if step.action == Action::Promote && copy.is_some_and(|copy| !copy.primary) {
-            // The database would reject the request, and its repetition would be delayed.
-            let limit =
-                self.state.spec.group(&step.group)?.policy.clones.map_or(0, |it| it.primaries as usize);
-            if record.ownerships.values().filter(|other| other.primary).count() >= limit {
-                return None;
-            }
-            let group = step.group.clone();
-            return Some((key, Dispatch::SetPrimary { group, node, generation, primary: true }));
+            let request = Dispatch::SetPrimary { group: step.group.clone(), node, generation, primary: true };
+            return has_vacant_designation(self.state, &step.group).then_some((key, request));
         }
         // A demotion stops a failed resource, whatever its role.
         let is_primary = report

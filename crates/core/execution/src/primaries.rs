@@ -25,3 +25,11 @@ pub(crate) fn would_lose_designation(state: &ClusterState, group: &GroupName, no
     !state.supports_protocol(4)
         && instance.is_some_and(|it| it.primary && it.stage == OwnershipStage::Revoked)
 }
+
+/// Whether the database would accept another primary. A rejected request would delay its own repetition.
+pub(crate) fn has_vacant_designation(state: &ClusterState, group: &GroupName) -> bool {
+    let limit =
+        state.spec.group(group).and_then(|spec| spec.policy.clones).map_or(0, |it| it.primaries as usize);
+    let instances = state.groups.get(group).into_iter().flat_map(|record| record.ownerships.values());
+    instances.filter(|instance| instance.primary).count() < limit
+}

@@ -215,7 +215,7 @@ impl World {
             // The promotion holds the lock.
             _ if self.nodes[me].progress == Progress::Promoting => return None,
             Some(Step::Record(Standing::Suspect)) if variant == Variant::FailureIsForgotten => {
-                self.restart(me)
+                self.restart(me);
             }
             Some(Step::Record(standing)) => self.nodes[me].standing = standing,
             Some(Step::CutOff) if variant == Variant::WritersSurvive => self.acknowledge_write(me),
@@ -266,7 +266,7 @@ impl World {
         match action {
             Action::Write if node.role == Role::Primary => self.acknowledge_write(me),
             Action::Designate if self.designated != me && check_node(&self.record, id(me), false).is_ok() => {
-                self.designated = me
+                self.designated = me;
             }
             Action::BeginEpoch if node.role == Role::Secondary && replica.is_promotable() => {
                 self.change_record(
@@ -296,7 +296,7 @@ impl World {
             Action::Reboot
                 if variant == Variant::PowerFailsWithDisk || !replica.has_unrecorded_disk_failure() =>
             {
-                self.restart(me)
+                self.restart(me);
             }
             Action::FailDisk => self.nodes[me].disk = Disk::Diskless,
             _ => return None,

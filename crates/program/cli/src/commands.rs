@@ -74,7 +74,6 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context<'_>) -> Res
 }
 
 async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
-    let not_a_client = || CliError::new("this command cannot be run as a client command");
     match command {
         Command::Init(args) => init::run(args, context).await,
         Command::Join(args) => join::run(args, context).await,
@@ -123,6 +122,10 @@ async fn run_command(command: Command, context: &mut Context<'_>) -> Result<Exit
         Command::Run | Command::Witness(_) | Command::Demo(_) | Command::Drbd(_) => Err(not_a_client()),
         Command::Monitor | Command::GateKeeper(_) | Command::Trace(_) => Err(not_a_client()),
     }
+}
+
+fn not_a_client() -> CliError {
+    CliError::new("this command cannot be run as a client command")
 }
 
 /// The output format.

@@ -11,7 +11,8 @@ use crate::workload::Service;
 
 /// Creates a small database with the table and the client's user. A replaced node copies all of it.
 pub(crate) const CREATE_DATABASE: &str = r#"
-printf '[mysqld]\ninnodb_log_file_size = 8M\ninnodb_buffer_pool_size = 16M\n' >/etc/mysql/mariadb.conf.d/91-small.cnf
+printf '[mysqld]\ninnodb_log_file_size = 8M\ninnodb_buffer_pool_size = 16M\nloose_innodb_buffer_pool_size_max = 16M\n' \
+    >/etc/mysql/mariadb.conf.d/91-small.cnf
 rm -rf /var/lib/mysql
 echo "FLUSH PRIVILEGES;
 CREATE DATABASE shop;

@@ -14,6 +14,17 @@ const FILL_MAX_PERCENT: u64 = 80;
 /// An announcement, if there is one, or the reason for a refusal. Both follow the name of the resource.
 pub type Verdict = Result<Option<String>, String>;
 
+/// The reason why the possible owners cannot keep a volume. The message follows the name of the resource.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnsuitableNodes {
+    /// There are more than two.
+    #[error("has two replicas; list their nodes in `possible_owners` of the group")]
+    TooMany,
+    /// One has no address on the network of the replication.
+    #[error("has a `network` that {node} is not on")]
+    LacksNetwork { node: String },
+}
+
 /// A configured volume.
 #[derive(Debug)]
 pub struct Volume<'s> {
@@ -121,7 +132,7 @@ impl Volume<'_> {
         &self,
         before: Option<&Volume<'_>>,
         next: &ClusterState,
-    ) -> Result<Vec<NodeId>, String> {
+    ) -> Result<Vec<NodeId>, UnsuitableNodes> {
         let nodes: Vec<NodeId> = next.possible_owners(self.replicas).collect();
         let keeps_nodes =
             before.is_some_and(|before| before.replicas.possible_owners == self.replicas.possible_owners);
@@ -131,9 +142,9 @@ impl Volume<'_> {
         if keeps_nodes && before.is_some_and(|before| before.settings == self.settings) {
             Ok(Vec::new())
         } else if nodes.len() > 2 && !keeps_nodes {
-            Err("has two replicas; list their nodes in `possible_owners` of the group".to_owned())
+            Err(UnsuitableNodes::TooMany)
         } else if let Some(node) = nodes.iter().find(lacks_network) {
-            Err(format!("has a `network` that {} is not on", join_names(next, [*node])))
+            Err(UnsuitableNodes::LacksNetwork { node: join_names(next, [*node]) })
         } else {
             Ok(crate::replicas::possible_owners(next, self.replicas))
         }

@@ -1,6 +1,7 @@
 //! Resources that replicate data.
 
-use super::{GroupSpec, ResourceSpec, Value};
+use super::{GroupSpec, ResourceSpec, Value, VolumeSettings};
+use crate::catalogue::VolumeRole;
 use crate::catalogue::{OnChange, ReplicaFacts};
 
 /// How the cluster tracks which replicas of a resource are current.
@@ -13,6 +14,11 @@ pub enum ReplicaTracking {
 }
 
 impl ResourceSpec {
+    /// The settings, if the resource mounts a replicated volume or is its replica.
+    pub fn volume_settings(&self) -> Option<VolumeSettings> {
+        self.kind.facts().volume.and_then(|_| VolumeSettings::parse(&self.parameters).ok())
+    }
+
     /// How the resource's replicas are tracked; `None` if the cluster cannot see their replication state.
     pub fn replica_tracking(&self) -> Option<ReplicaTracking> {
         self.kind.facts().replica_tracking
@@ -28,6 +34,16 @@ impl ResourceSpec {
 }
 
 impl GroupSpec {
+    /// The resource that has this part in a replicated volume.
+    pub fn volume_resource(&self, role: VolumeRole) -> Option<&ResourceSpec> {
+        self.resources.iter().find(|resource| resource.kind.facts().volume == Some(role))
+    }
+
+    /// Whether the group was derived for the replicas of a volume.
+    pub fn is_volume_replicas(&self) -> bool {
+        self.volume_resource(VolumeRole::Replica).is_some()
+    }
+
     /// The resource whose replicas the cluster tracks: the only such resource of a clone with one primary.
     pub fn replicated_resource(&self) -> Option<(&ResourceSpec, ReplicaTracking)> {
         self.policy.clones.filter(|clones| clones.primaries == 1)?;

@@ -3,7 +3,7 @@
 //! The administrator declares only the resource that mounts the volume. The parser derives a clone with one primary for
 //! the replicas, so that promotions, the in-sync set and the forecast work as for any other replicated group.
 
-use super::{ByteSize, ClusterSpec, GroupSpec, ResourceSpec, Value, normalize_path, parse_duration};
+use super::{ByteSize, ClusterSpec, GroupSpec, Value, normalize_path, parse_duration};
 use crate::catalogue::{ParameterError, VolumeRole, excerpt};
 use crate::stored::DataIdentity;
 use crate::{AbsolutePath, NodeName, VolumeName};
@@ -221,25 +221,6 @@ fn add_directory(
     }
     all.push(path);
     Ok(())
-}
-
-impl ResourceSpec {
-    /// The settings, if the resource mounts a replicated volume or is its replica.
-    pub fn volume_settings(&self) -> Option<VolumeSettings> {
-        self.kind.facts().volume.and_then(|_| VolumeSettings::parse(&self.parameters).ok())
-    }
-}
-
-impl GroupSpec {
-    /// The resource that has this part in a replicated volume.
-    pub fn volume_resource(&self, role: VolumeRole) -> Option<&ResourceSpec> {
-        self.resources.iter().find(|resource| resource.kind.facts().volume == Some(role))
-    }
-
-    /// Whether the group was derived for the replicas of a volume.
-    pub fn is_volume_replicas(&self) -> bool {
-        self.volume_resource(VolumeRole::Replica).is_some()
-    }
 }
 
 impl ClusterSpec {

@@ -64,10 +64,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         options: WaitOptions,
     },
-    /// Replace the data of a PostgreSQL replica with a new clone of the primary
+    /// Replace the data of a replica of PostgreSQL or of a volume with a new clone of the primary
     ///
-    /// Use this if the replica's data is damaged. The former data directory is kept under another name until you remove
-    /// it. The command does not wait for the clone; `steadfast group show` shows its progress.
+    /// Use this if the replica's data is damaged. PostgreSQL's former data directory is kept under another name until you
+    /// remove it. The replica of a volume is deleted. The command does not wait for the clone; `steadfast group show` shows its progress.
     Reclone {
         /// Group name
         #[arg(value_name = "GROUP")]

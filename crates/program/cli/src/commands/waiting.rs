@@ -164,12 +164,16 @@ async fn roles_pending(
     idle_for: Duration,
 ) -> Result<bool, CliError> {
     let Ok(inputs) = client.plan_inputs(&PlanInputsQuery::default()).await else { return Ok(false) };
+    let replicas: Vec<_> =
+        watched.keys().filter_map(|name| inputs.spec.volume_replicas_of(&name.parse().ok()?)).collect();
+    let is_watched =
+        |name: &GroupName| watched.contains_key(name.as_str()) || replicas.iter().any(|it| it.name == *name);
     let awaits_score = |(name, group): (&GroupName, &GroupView)| {
         let move_target = group.instances.iter().find(|copy| group.move_target.as_ref() == Some(&copy.node));
         let lacks_primary = !group.instances.is_empty()
             && !inputs.view.is_wanted_offline(name)
             && group.instances.iter().all(|copy| !copy.primary);
-        watched.contains_key(name.as_str())
+        is_watched(name)
             && inputs.spec.group(name).is_some_and(GroupSpec::has_primaries)
             && (lacks_primary || move_target.is_some_and(|copy| !copy.primary && copy.promotion < Some(0)))
     };
@@ -178,7 +182,7 @@ async fn roles_pending(
     }
     // The primary adds the target of a move to the in-sync set once it has caught up, which takes as long as its lag.
     let is_catching_up = |(name, group): (&GroupName, &GroupView)| {
-        watched.contains_key(name.as_str())
+        is_watched(name)
             && group.move_target.as_ref().is_some_and(|target| group.replication.catching_up.contains(target))
     };
     if inputs.view.groups.iter().any(is_catching_up) {
@@ -188,7 +192,7 @@ async fn roles_pending(
     if plan.steps.iter().any(|step| matches!(step.action, Action::Demote | Action::Promote)) {
         return Ok(true);
     }
-    let mut groups = inputs.view.groups.iter().filter(|(name, _)| watched.contains_key(name.as_str()));
+    let mut groups = inputs.view.groups.iter().filter(|(name, _)| is_watched(name));
     let held = groups.find_map(|(name, group)| Some((name, group.replication.describe_held_primary()?)));
     held.map_or(Ok(false), |(name, why)| Err(held_primary_error(&inputs.view, name, &why)))
 }

@@ -90,7 +90,9 @@ fn new_volume_needs_one_source_that_fits_and_equal_user_ids() {
 #[test]
 fn volume_has_two_nodes_on_its_network_and_a_later_node_gets_no_replica() {
     let (mut state, unrestricted) = (running_cluster(), edit("possible_owners", "preferred_owners"));
-    let select = |spec: &ClusterSpec| list_volumes(spec)[0].select_inspected(None, &state);
+    let select = |spec: &ClusterSpec| {
+        list_volumes(spec)[0].select_inspected(None, &state).map_err(|it| it.to_string())
+    };
     assert_eq!(select(&state.spec), Ok(vec![NodeId(1), NodeId(2)]));
     assert!(select(&unrestricted).unwrap_err().contains("two replicas"));
     assert!(select(&edit("size", "network = 2\nsize")).unwrap_err().contains("n1 is not on"));

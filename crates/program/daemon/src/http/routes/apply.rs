@@ -27,6 +27,7 @@ use node_runtime::problems::internal;
 use node_runtime::types;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use volumes::check_volumes;
 
 pub async fn apply(
     State(api): State<ConfigState>,
@@ -103,8 +104,7 @@ pub(super) async fn apply_text(
     let (expected, writes) = (request.if_revision.map(Revision), changed && !request.dry_run);
     check_expected_revision(&state, expected, writes)?;
     let scrutiny = if changed { scrutiny } else { Scrutiny::None };
-    let (refusals, announcements) =
-        volumes::check_volumes(node, (&next, &before), &request.text, scrutiny).await?;
+    let (refusals, announcements) = check_volumes(node, (&next, &before), &request.text, scrutiny).await?;
     reject_errors(&refusals)?;
     let (validated, corrected) = test_change(&api, (&next, &before), &request.text, scrutiny).await?;
     reject_errors(&validated).map_err(|problem| problem.next(validation::NEXT_STEP))?;

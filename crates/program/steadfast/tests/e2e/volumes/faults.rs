@@ -114,6 +114,7 @@ fn volume_heals_after_a_lost_link_a_failed_disk_and_a_deleted_file_and_reports_d
 fn volume_notices_an_unusable_mount_and_backing_files_that_reappear() {
     let cluster = own_kernels!(2 of 3);
     let [n1, n2] = start_pair(&cluster);
+    n1.sh("fsfreeze --freeze /srv/data; touch /srv/data/after-the-thaw");
     n1.sh("mount -o remount,bind,ro /srv/data");
     wait_for_status(n1, "the volume is writable", |_| {
         n1.sh("grep ' /srv/data ' /proc/mounts || true").contains(" rw,")

@@ -28,7 +28,7 @@ fn follow_recipe(cluster: &Cluster, title: &str, prepare: fn(Node<'_>)) {
     }
     cluster.form_services(&[n1, n2], Some(client));
     n1.sh(&format!("steadfast export >/root/cluster.toml; {on_first}"));
-    n1.sh("cd /root; steadfast apply -f cluster.toml; if grep -q ^files cluster.toml; then steadfast files publish web; fi");
+    n1.sh("cd /root; steadfast apply -f cluster.toml --wait; if grep -q ^files cluster.toml; then steadfast files publish web; fi");
     wait_until_green(n1);
     assert_eq!(n1.group("web").describe_state_left_behind(), None);
     client.sh(&write);
@@ -40,7 +40,10 @@ fn follow_recipe(cluster: &Cluster, title: &str, prepare: fn(Node<'_>)) {
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn volume_recipe_of_mariadb_keeps_a_row() {
-    follow_recipe(&own_kernels!(2 of 3), "MariaDB", |_| ());
+    // By default, the server reserves more address space than user-mode Linux has.
+    follow_recipe(&own_kernels!(2 of 3), "MariaDB", |node| {
+        node.sh("printf '[mysqld]\\nloose_innodb_buffer_pool_size_max = 128M\\n' >/etc/mysql/conf.d/lab.cnf");
+    });
 }
 
 #[test]

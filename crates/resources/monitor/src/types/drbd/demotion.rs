@@ -94,6 +94,15 @@ impl DemotionGuard {
         self.0.lock().as_ref().map(Obstacle::describe)
     }
 
+    /// A refusal names the cluster's own mount if the service could not be stopped. That mount outlasts the failure, so
+    /// only a new attempt can show whether the obstacle remains.
+    pub(in crate::types) fn expire_if_caused_by(&self, own_mount: &str) {
+        self.0.lock().take_if(|known| {
+            known.last_refusal.elapsed() >= SERIES_GAP
+                && known.openers.iter().any(|it| it.description.ends_with(own_mount))
+        });
+    }
+
     /// Checks whether the obstacle remains, and describes it.
     pub(in crate::types) async fn check_obstacle(&self, is_primary: bool, minors: &[u32]) -> Option<String> {
         self.0.lock().as_ref()?;

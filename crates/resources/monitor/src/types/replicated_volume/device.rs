@@ -8,7 +8,7 @@ use crate::types::drbd::socket::DRBD_MAJOR;
 use crate::types::drbd::status::{Disk, Status};
 use crate::types::drbd::utilities::{Utilities, handler_program};
 use crate::types::physical_disk::users;
-use model::desired::VolumeSettings;
+use model::desired::{Backing, VolumeSettings};
 use rustix::process::Signal;
 use std::ffi::OsStr;
 use std::hash::{BuildHasher as _, RandomState};
@@ -151,8 +151,15 @@ impl Device {
     }
 
     /// Without a connection, the peer is assumed to have room. It grows its storage before it connects.
-    pub(super) async fn resize(&self, size_bytes: u64) -> io::Result<()> {
-        self.run_command("resize", &[&size_option(size_bytes), "--assume-peer-has-space"]).await
+    ///
+    /// The new space of files is zero on both nodes. Other storage is synchronized, and cannot fail over meanwhile.
+    pub(super) async fn resize(&self, settings: &VolumeSettings) -> io::Result<()> {
+        let (size, own) = (size_option(settings.size_bytes), self.volume.read_backing().await?);
+        let mut options = vec![size.as_str(), "--assume-peer-has-space"];
+        if matches!((&settings.backing, own), (Backing::Directory(_), Some(Backing::Directory(_)))) {
+            options.push("--assume-clean");
+        }
+        self.run_command("resize", &options).await
     }
 
     pub(super) fn read_endpoints(&self) -> io::Result<Option<Endpoints>> {

@@ -22,7 +22,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, file_system, run_blocking, run_program};
 
 /// The time between SIGTERM and SIGKILL for the processes that still use the volume.
@@ -62,7 +62,7 @@ impl Resource for VolumeMount {
             to_outcome(match request.verb {
                 Verb::Validate => Ok(Outcome::done()),
                 Verb::Probe => self.probe().await,
-                Verb::LooksAlive | Verb::IsAlive => self.check().await,
+                Verb::LooksAlive | Verb::IsAlive => self.check_or_thaw(request.deadline).await,
                 Verb::Online => self.start().await,
                 Verb::Offline => self.stop(GRACE_PERIOD.min(request.deadline / 2)).await,
                 Verb::Terminate => self.stop(Duration::ZERO).await,
@@ -105,6 +105,23 @@ impl VolumeMount {
             None => Ok(Outcome::running()),
             Some(_) if missing.len() == all.len() => Ok(Outcome::not_running()),
             Some(path) => Err(io::Error::other(format!("the volume is not mounted at {}", path.display()))),
+        }
+    }
+
+    /// A service that writes to a frozen file system cannot be stopped, so the check must not fail for that.
+    async fn check_or_thaw(&self, deadline: Duration) -> io::Result<Outcome> {
+        let mut check = std::pin::pin!(self.check());
+        if let Ok(result) = timeout(deadline * 3 / 4, &mut check).await {
+            return result;
+        }
+        self.thaw().await;
+        check.await
+    }
+
+    async fn thaw(&self) {
+        // The command fails unless the file system is frozen.
+        if run_program("fsfreeze", &[&"--unfreeze", &self.root()]).await.is_ok() {
+            tracing::warn!(volume = %self.volume.name, "the file system was frozen, and has been thawed");
         }
     }
 
@@ -177,7 +194,8 @@ impl VolumeMount {
         let mount_device = move |device: &Path| {
             std::fs::create_dir_all(&root)?;
             let mounted = mount(device, &root, "ext4", flags, CString::new(options)?.as_c_str());
-            mounted.map_err(|error| io::Error::other(format!("{error}; check `options`, and see `dmesg`")))
+            let remedy = "check `options`; if `dmesg` shows damage, take the group offline, and run `e2fsck` on the device";
+            mounted.map_err(|error| io::Error::other(format!("{error}; {remedy}")))
         };
         run_blocking("mount", &device_path(minor), mount_device).await
     }
@@ -202,9 +220,9 @@ impl VolumeMount {
 
     async fn stop(&self, grace: Duration) -> io::Result<Outcome> {
         let Some(minor) = self.volume.read_minor()? else { return Ok(Outcome::done()) };
-        if let Some(root) = find_own_mount(&self.root(), minor).await? {
-            // A frozen file system would keep the device open after the unmount. The command fails for any other.
-            drop(run_program("fsfreeze", &[&"--unfreeze", &root]).await);
+        if find_own_mount(&self.root(), minor).await?.is_some() {
+            // A frozen file system would keep the device open after the unmount.
+            self.thaw().await;
         }
         let (began, mut terminated) = (Instant::now(), Vec::new());
         for path in self.list_mount_points() {

@@ -128,7 +128,7 @@ impl Reporter<'_> {
                 "the replica is incomplete, because its synchronization was interrupted; start the other node"
             }
             _ if self.found.status.is_suspended => {
-                "writes wait until the lost replica has left the in-sync set"
+                "DRBD has suspended writes, as it does until a lost replica has left the in-sync set"
             }
             _ if self.found.status.is_primary && self.found.state.standing == Standing::Creating => {
                 "replication begins when the first start of the service has copied its files in"

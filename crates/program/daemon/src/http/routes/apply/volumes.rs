@@ -57,7 +57,7 @@ async fn inspect_nodes(
     before: Option<&Volume<'_>>,
     scrutiny: Scrutiny,
 ) -> Verdict {
-    let mut nodes = volume.select_inspected(before, next)?;
+    let mut nodes = volume.select_inspected(before, next).map_err(|error| error.to_string())?;
     let Some(replica) = volume.replicas.resources.first().filter(|_| scrutiny != Scrutiny::None) else {
         return Ok(None);
     };
