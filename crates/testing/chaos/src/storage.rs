@@ -12,10 +12,11 @@ use crate::workload::Workload;
 const VOLUMES_DIR: &str = "/var/lib/steadfast-volumes";
 
 /// Takes all but 48 MiB of the available memory, and writes more than that to the volume if it is mounted.
+/// Both files have no name, so they are freed even if the shell is killed.
 pub(crate) const PRESS_MEMORY: &str = "mkdir -p /run/hog; mount -t tmpfs -o size=100% hog /run/hog
-    trap 'umount /run/hog; rm -f /var/lib/mysql/pressure' EXIT
-    fallocate -l $(($(awk '/MemAvailable/ {print $2}' /proc/meminfo) - 49152))K /run/hog/memory
-    for round in 1 2 3 4; do dd if=/dev/zero of=/var/lib/mysql/pressure bs=1M count=16 conv=fsync; done";
+    exec 3>/run/hog/memory 4>/var/lib/mysql/pressure; umount -l /run/hog; rm /var/lib/mysql/pressure
+    fallocate -l $(($(awk '/MemAvailable/ {print $2}' /proc/meminfo) - 49152))K /proc/self/fd/3
+    for round in 1 2 3 4; do dd if=/dev/zero of=/proc/self/fd/4 bs=1M count=16 conv=fsync; done";
 
 /// A shell command that fills or frees the file system with the backing files.
 pub(crate) fn fill_command(is_full: bool) -> String {
