@@ -127,7 +127,7 @@ mod tests {
         };
         let load = "cd /run; printf '%s\\n' \"$1\" \"$2\" >policy.cil; secilc -o policy policy.cil
             mountpoint -q $3 || mount -t selinuxfs none $3; dd if=policy of=$3/load bs=1M";
-        let module = include_str!("../../../../../../../packaging/steadfast-drbd.cil");
+        let module = include_str!("../../../../../../packaging/steadfast-drbd.cil");
         for (module, is_denied) in [("", true), (module, false)] {
             sh(load, &[POLICY, module, SELINUXFS]);
             let found = is_connection_denied("u:r:drbd_exec_t", "u:r:unconfined_service_t", access);

@@ -91,7 +91,7 @@ impl Node {
 
 #[test]
 fn drbd_settings_of_the_example_are_safe() {
-    for file in [FILE, include_str!("../../../../../../../examples/drbd/data.res")] {
+    for file in [FILE, include_str!("../../../../../../examples/drbd/data.res")] {
         let settings = parse_settings(file, KERNEL);
         assert_eq!(settings.describe_problem("r0"), None);
         assert!(settings.keeps_replicas_current());
