@@ -34,6 +34,8 @@ pub(crate) enum Command {
         /// Copy the replica although it may lack acknowledged writes
         #[arg(long)]
         allow_stale: bool,
+        #[command(flatten)]
+        format: Format,
     },
     /// Delete a replica that is not in use, and free its storage
     Delete {
@@ -42,6 +44,8 @@ pub(crate) enum Command {
         /// Confirm the deletion
         #[arg(long)]
         accept_data_loss: bool,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -52,12 +56,16 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     }
     match command {
         Command::List(format) => print_replicas(format, context).await?,
-        Command::Export { name, target, directory, allow_stale } => {
+        Command::Export { name, target, directory, allow_stale, format } => {
             export_replica(&name, directory.as_ref().map(AbsolutePath::as_path), &target, allow_stale)
                 .await?;
             context.out.message(&format!("copied volume {name} to {}", target.display()));
+            format.print_if_json(
+                &serde_json::json!({ "name": name, "exported_to": target.to_string_lossy() }),
+                context.out,
+            )?;
         }
-        Command::Delete { name, accept_data_loss } => {
+        Command::Delete { name, accept_data_loss, format } => {
             let failure = || CliError::new(format!("cannot delete volume {name}"));
             let (volume, storage, _lock) = open_unused(&name, failure).await?;
             if !accept_data_loss {
@@ -66,6 +74,7 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
             }
             storage.delete(&volume).await.map_err(|error| failure().because(error))?;
             context.out.message(&format!("deleted this machine's replica of volume {name}"));
+            format.print_if_json(&serde_json::json!({ "name": name, "deleted": true }), context.out)?;
         }
     }
     Ok(Exit::Done)

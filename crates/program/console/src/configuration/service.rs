@@ -388,7 +388,8 @@ mod tests {
         let examples = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples")).unwrap();
         let examples = examples.flatten().filter(|entry| entry.path().join("install.sh").exists());
         // These need more preparation than a form can describe.
-        let without_form = ["container-database", "kubernetes-api", "scheduled-job"];
+        let without_form =
+            ["container-database", "container-sqlite", "kubernetes-api", "mariadb", "scheduled-job"];
         let names = examples.map(|entry| entry.file_name().into_string().unwrap());
         let names: Vec<_> = names.filter(|name| !without_form.contains(&name.as_str())).collect();
         assert_eq!(names.len(), SERVICES.len(), "{names:?}");
