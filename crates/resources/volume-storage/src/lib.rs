@@ -5,7 +5,7 @@
 //! * [`backing`]: the files, logical volumes or device below DRBD.
 //! * [`file_system`]: the file system above DRBD, and the copy of existing files into it.
 //! * [`inspect`]: whether a node can keep a replica, and which files it has.
-//! * [`export`]: copies the data out of a stopped replica.
+//! * [`export()`]: copies the data out of a stopped replica.
 //!
 //! Every operation can be interrupted by a power failure, and then repeated. Errors are clauses that name their subject.
 
