@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
+/// The kernel's limit of symbolic links in a path.
+const LINKS_MAX: usize = 40;
 /// The file systems that get an overlay. Network and cluster file systems and automounts could block.
 const LOCAL_TYPES: [&str; 12] = [
     "bcachefs", "btrfs", "erofs", "ext2", "ext3", "ext4", "f2fs", "overlay", "squashfs", "tmpfs", "xfs",
@@ -29,7 +31,7 @@ pub(crate) struct MountTable {
 }
 
 impl MountTable {
-    /// Parses `/proc/self/mounts`.
+    /// Parses `/proc/self/mounts`. A mount point of the cluster stands for the target of its symbolic links too.
     pub(crate) fn parse(table: &str, cluster_mounts: &BTreeSet<PathBuf>) -> Self {
         // A later mount hides an earlier one at the same point.
         let visible: BTreeMap<PathBuf, &str> = table
@@ -39,7 +41,16 @@ impl MountTable {
                 Some((unescape(fields.next()?), fields.next()?))
             })
             .collect();
-        let absent = EXCLUDED_DIRS.iter().map(PathBuf::from).chain(cluster_mounts.iter().cloned());
+        // A path that is in the table has no links, and its file system may hang.
+        let mounted = cluster_mounts.iter().filter(|path| visible.contains_key(*path));
+        let readable = Self::select(visible.clone(), mounted.cloned());
+        let targets = cluster_mounts.iter().filter_map(|path| readable.resolve(path).filter(|it| it != path));
+        Self::select(visible, cluster_mounts.iter().cloned().chain(targets))
+    }
+
+    /// `visible` has the type of the file system at each mount point.
+    fn select(visible: BTreeMap<PathBuf, &str>, excluded: impl Iterator<Item = PathBuf>) -> Self {
+        let absent = EXCLUDED_DIRS.iter().map(PathBuf::from).chain(excluded);
         let mut mounts = Self { local: Vec::new(), absent: absent.collect() };
         for (point, kind) in visible {
             if LOCAL_TYPES.contains(&kind) && mounts.is_copied(&point) {
@@ -54,6 +65,30 @@ impl MountTable {
     /// Whether the copy shows the node's version of a path.
     pub(crate) fn is_copied(&self, path: &Path) -> bool {
         !self.absent.iter().any(|dir| path.starts_with(dir))
+    }
+
+    /// Follows the symbolic links of a path, as long as it stays on file systems that are copied.
+    pub(crate) fn resolve(&self, path: &Path) -> Option<PathBuf> {
+        let (mut resolved, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
+        while let Some(part) = rest.components().next() {
+            let after: PathBuf = rest.components().skip(1).collect();
+            match part {
+                Component::ParentDir => drop(resolved.pop()),
+                part => resolved.push(part),
+            }
+            if !self.is_copied(&resolved.join(&after)) || links > LINKS_MAX {
+                return None;
+            }
+            rest = match resolved.read_link() {
+                Ok(target) => {
+                    resolved.pop();
+                    links += 1;
+                    target.join(after)
+                }
+                Err(_) => after,
+            };
+        }
+        Some(resolved)
     }
 
     /// The location of a path in the upper layers, relative to the memory file system.
@@ -76,6 +111,15 @@ crate::golden::formats!("mount-table": LocalMount);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn target_of_a_linked_mount_point_belongs_to_the_cluster() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("target", dir.path().join("link")).unwrap();
+        let mounts = MountTable::parse("", &[dir.path().join("link/data")].into());
+        let copied = ["target/data/file", "target/other"].map(|it| mounts.is_copied(&dir.path().join(it)));
+        assert_eq!(copied, [false, true]);
+    }
 
     #[test]
     fn only_local_mounts_outside_shared_storage_are_copied() {

@@ -7,10 +7,7 @@ use netlink::{Protocol, Socket};
 use resource_api::drill::Requirement;
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Component, Path, PathBuf};
-
-/// The kernel's limit of symbolic links in a path.
-const LINKS_MAX: usize = 40;
+use std::path::{Path, PathBuf};
 
 /// One look at the node.
 pub struct Inspection {
@@ -79,26 +76,7 @@ impl Inspection {
 
     /// Follows the symbolic links of a path. Returns `None` as soon as it leaves the local file systems.
     pub fn resolve(&self, path: &Path) -> Option<PathBuf> {
-        let (mut resolved, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
-        while let Some(part) = rest.components().next() {
-            let after: PathBuf = rest.components().skip(1).collect();
-            match part {
-                Component::ParentDir => drop(resolved.pop()),
-                part => resolved.push(part),
-            }
-            if !self.mounts.is_copied(&resolved.join(&after)) || links > LINKS_MAX {
-                return None;
-            }
-            rest = match resolved.read_link() {
-                Ok(target) => {
-                    resolved.pop();
-                    links += 1;
-                    target.join(after)
-                }
-                Err(_) => after,
-            };
-        }
-        Some(resolved)
+        self.mounts.resolve(path)
     }
 }
 

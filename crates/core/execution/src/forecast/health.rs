@@ -119,7 +119,13 @@ fn describe_missing_instances(
     let mut failures = known.into_iter().flat_map(|known| &known.failures);
     let failed = failures.rfind(|failure| running.iter().all(|copy| copy.node != failure.node));
     let cause = failed.map(|failure| format!("; `{}` failed on {}", failure.resource, failure.node));
-    format!("{} of {desired} instances running{}", running.len(), cause.unwrap_or_default())
+    let count = format!("{} of {desired} instances running{}", running.len(), cause.unwrap_or_default());
+    with_replication_problems(known, count)
+}
+
+fn with_replication_problems(known: Option<&planner::GroupView>, text: String) -> String {
+    let all = known.into_iter().flat_map(|known| &known.replication.problems);
+    all.fold(text, |text, problem| format!("{text}; {problem}"))
 }
 
 /// The failure of a dependent group that keeps the role on a primary without a disk, although a replica is in sync.
@@ -143,8 +149,7 @@ fn describe_blocked_switchover(group: &GroupSpec, spec: &ClusterSpec, view: &Vie
 /// The planner's reason names the vetoes of a replicated group, and then needs no introduction.
 fn describe_missing_primary(known: Option<&planner::GroupView>, reason: &str) -> String {
     let has_vetoes = known.is_some_and(|known| !known.replication.vetoes.is_empty());
-    let problems = known.into_iter().flat_map(|known| &known.replication.problems);
-    let cause = problems.fold(reason.to_owned(), |text, problem| format!("{text}; {problem}"));
+    let cause = with_replication_problems(known, reason.to_owned());
     if has_vetoes { cause } else { format!("no instance is primary ({cause})") }
 }
 

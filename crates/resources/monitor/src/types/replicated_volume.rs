@@ -1,12 +1,13 @@
 //! `replicated-volume`: a file system on a DRBD resource that the cluster sets up. `docs/design/volumes.md` has the
 //! protocol.
 //!
-//! * [`mount`] is the resource in the service's group.
+//! * [`mount`] is the resource in the service's group, and [`cover`] protects the directories below its mounts.
 //! * [`replica`] is the resource in the derived group: its start, promotion, demotion and stop.
 //! * [`upkeep`] runs beside it, and sets up, connects, repairs, grows and verifies the replica.
 //! * [`observation`] reads the state on which both decide, and [`report`] describes it to the daemon.
 //! * [`device`] has the commands for DRBD, and [`link`] the endpoints of its connection.
 
+mod cover;
 mod device;
 mod link;
 mod mount;

@@ -114,7 +114,10 @@ fn volume_heals_after_a_lost_link_a_failed_disk_and_a_deleted_file_and_reports_d
 fn volume_notices_an_unusable_mount_and_backing_files_that_reappear() {
     let cluster = own_kernels!(2 of 3);
     let [n1, n2] = start_pair(&cluster);
-    n1.sh("fsfreeze --freeze /srv/data; touch /srv/data/after-the-thaw");
+    n1.sh("fsfreeze --freeze /srv/data");
+    wait_for_alarm(n2, "a synced write to /srv/data has taken over");
+    n1.sh("touch /srv/data/after-the-thaw");
+    wait_until_green(n1);
     n1.sh("mount -o remount,bind,ro /srv/data");
     wait_for_status(n1, "the volume is writable", |_| {
         n1.sh("grep ' /srv/data ' /proc/mounts || true").contains(" rw,")
@@ -140,4 +143,30 @@ fn volume_notices_an_unusable_mount_and_backing_files_that_reappear() {
     n1.host().start().unwrap();
     wait_until_serving(n1);
     assert_records(n1, &acknowledged);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn volume_withstands_fstrim_and_an_unmount_and_shows_suspended_writes() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = start_pair(&cluster);
+    assert!(n1.sh("fstrim /srv/data 2>&1 || true").contains("not supported"));
+
+    n1.ok("maintenance on app");
+    assert!(n1.sh("umount -l /srv/data; touch /srv/data/lost 2>&1 || true").contains("Read-only"));
+    n1.ok("maintenance off app");
+    wait_for_status(n1, "the volume is mounted again", |_| n1.sh("ls /srv/data") == "records\n");
+    n1.ok("resource clear app/data");
+    wait_until_green(n1);
+    move_service(n2);
+    assert!(!n1.sh("cat /proc/mounts").contains("/srv/data"));
+
+    let acknowledged = read_acknowledged(n2);
+    n2.sh("printf /missing >/sys/module/drbd/parameters/usermode_helper");
+    n1.host().kill().unwrap();
+    wait_for_alarm(n2, "DRBD has suspended writes");
+    wait_for_alarm(n2, "a synced write to /srv/data has taken over");
+    n2.sh("printf /sbin/drbdadm >/sys/module/drbd/parameters/usermode_helper");
+    read_acknowledged(n2);
+    assert_records(n2, &acknowledged);
 }

@@ -27,7 +27,7 @@ fn volume_lets_haproxy_and_postgresql_fail_over_without_a_watchdog() {
     n1.sh(&format!("systemctl is-active haproxy; {}", query("CREATE TABLE t AS SELECT 1")));
     n1.host().kill().unwrap();
     wait_until_serving(n2);
-    let take_over = format!("systemctl is-active haproxy; {}", query("INSERT INTO t SELECT 2"));
+    let take_over = format!("systemctl is-active haproxy || exit; {}", query("INSERT INTO t SELECT 2"));
     wait_for_status(n2, "the other groups serve", |_| {
         n2.sh(&format!("({take_over}) || true")).contains("active\nINSERT")
     });

@@ -30,11 +30,18 @@ pub(in crate::types) struct Obstacle {
     openers: Vec<Opener>,
     first_refusal: Instant,
     last_refusal: Instant,
+    expires_at: Option<Instant>,
 }
 
 impl Obstacle {
     pub(in crate::types) fn new(openers: Vec<Opener>, now: Instant) -> Self {
-        Self { openers, first_refusal: now, last_refusal: now }
+        Self { openers, first_refusal: now, last_refusal: now, expires_at: None }
+    }
+
+    /// Ends the obstacle with the current series of orders. The cluster's own mount is among the users if the service
+    /// could not be stopped. That mount outlasts the failure, so only a new attempt shows whether an obstacle remains.
+    pub(in crate::types) fn limit_to_series(&mut self) {
+        self.expires_at = Some(self.last_refusal + SERIES_GAP);
     }
 
     /// Records a further order to demote, and returns whether it is refused too.
@@ -48,6 +55,9 @@ impl Obstacle {
 
     /// Forgets the users that are not among the `current` ones, and returns whether the obstacle remains.
     pub(in crate::types) fn remains(&mut self, current: &[Opener], now: Instant) -> bool {
+        if self.expires_at.is_some_and(|at| now >= at) {
+            return false;
+        }
         if self.openers.is_empty() {
             return now - self.first_refusal < UNKNOWN_USER_TIMEOUT;
         }
@@ -94,13 +104,9 @@ impl DemotionGuard {
         self.0.lock().as_ref().map(Obstacle::describe)
     }
 
-    /// A refusal names the cluster's own mount if the service could not be stopped. That mount outlasts the failure, so
-    /// only a new attempt can show whether the obstacle remains.
-    pub(in crate::types) fn expire_if_caused_by(&self, own_mount: &str) {
-        self.0.lock().take_if(|known| {
-            known.last_refusal.elapsed() >= SERIES_GAP
-                && known.openers.iter().any(|it| it.description.ends_with(own_mount))
-        });
+    /// See [`Obstacle::limit_to_series`].
+    pub(in crate::types) fn limit_obstacle(&self) {
+        self.0.lock().iter_mut().for_each(Obstacle::limit_to_series);
     }
 
     /// Checks whether the obstacle remains, and describes it.

@@ -322,3 +322,12 @@ fn drbd_demotion_is_refused_until_the_leader_insists() {
     let refusals = [2, 100, 108, 110].map(|secs| obstacle.refuses(now + Duration::from_secs(secs)));
     assert_eq!(refusals, [true, true, true, false]);
 }
+
+#[test]
+fn drbd_obstacle_with_the_mount_of_the_cluster_ends_after_its_series() {
+    let (now, users) = (Instant::now(), ["own mount"]);
+    let mut obstacle = Obstacle::new(openers(&users), now);
+    obstacle.limit_to_series();
+    let remains = [29, 30].map(|secs| obstacle.remains(&openers(&users), now + Duration::from_secs(secs)));
+    assert_eq!(remains, [true, false]);
+}

@@ -7,17 +7,17 @@ use super::link::Endpoints;
 use crate::types::drbd::socket::DRBD_MAJOR;
 use crate::types::drbd::status::{Disk, Status};
 use crate::types::drbd::utilities::{Utilities, handler_program};
-use crate::types::physical_disk::users;
+use crate::types::physical_disk::{mounts, users};
 use model::desired::{Backing, VolumeSettings};
 use rustix::process::Signal;
 use std::ffi::OsStr;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use volume_storage::backing::{Disks, Storage};
-use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, Standing, run_program};
+use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, Standing, run_blocking, run_program};
 
 /// A resynchronization takes 20 MB/s or more, also while the volume is in use.
 const DISK_OPTIONS: [&str; 5] = [
@@ -88,6 +88,23 @@ impl Device {
 
     pub(super) fn minor(&self) -> io::Result<u32> {
         self.volume.read_minor()?.ok_or_else(|| io::Error::other("the DRBD resource is down"))
+    }
+
+    /// Whether the service's group has mounted the device.
+    pub(super) fn is_mounted(&self) -> io::Result<bool> {
+        let (root, device) = (self.volume.runtime_path(RuntimeFile::Mount), device_number(self.minor()?));
+        Ok(mounts::find_mount_at(&root)?.is_some_and(|mount| mount.device == device))
+    }
+
+    /// A discard, as from `fstrim`, would free the preallocated blocks of the backing files on both nodes. Before
+    /// Linux 6.9, DRBD restores the limit at each connection and resize.
+    pub(super) async fn disable_discards(&self) -> io::Result<()> {
+        let limit = PathBuf::from(format!("/sys/block/drbd{}/queue/discard_max_bytes", self.minor()?));
+        let disable = |path: &Path| match std::fs::read_to_string(path)?.trim() {
+            "0" => Ok(()),
+            _ => std::fs::write(path, "0"),
+        };
+        run_blocking("clear", &limit, disable).await
     }
 
     /// Runs a command of `drbdsetup` for the device.

@@ -4,16 +4,17 @@
 //! does not fail if something keeps the file system open, because DRBD then refuses the demotion.
 
 use super::device::{device_number, device_path, signal_users};
-use super::{parse_settings, to_outcome};
+use super::{cover, parse_settings, to_outcome};
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use crate::types::params;
 use crate::types::physical_disk::{mounts, options, users};
 use model::desired::VolumeSettings;
+use nonpoison::Mutex;
 use replication::volume::Standing;
 use resource_api::{Instance, Outcome, TypeDescription, Verb};
 use rustix::fs::Access;
 use rustix::io::Errno;
-use rustix::mount::{UnmountFlags, mount, mount_bind, unmount};
+use rustix::mount::{UnmountFlags, mount, unmount};
 use rustix::process::Signal;
 use std::ffi::CString;
 use std::fs::File;
@@ -22,7 +23,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use volume_storage::{LocalVolume, ReplicaState, RuntimeFile, file_system, run_blocking, run_program};
 
 /// The time between SIGTERM and SIGKILL for the processes that still use the volume.
@@ -30,6 +31,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// The time that killed processes have to exit before the mount is detached.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 const UNMOUNT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The volume is degraded if a synced write takes this long. The loss of the standby pauses writes for less.
+const STALL_THRESHOLD: Duration = Duration::from_secs(5);
 /// The volume is degraded once this share of its blocks or inodes is in use.
 const ALARM_PERCENT: u64 = 90;
 
@@ -44,7 +47,8 @@ impl ResourceType for ReplicatedVolume {
         let (settings, options) =
             (parse_settings(instance)?, params::string_list(instance, "options")?.to_vec());
         let is_source = settings.source.as_ref().is_some_and(|source| source.as_str() == context.place.node);
-        Ok(Arc::new(VolumeMount { volume: LocalVolume::new(&settings.name), settings, options, is_source }))
+        let volume = LocalVolume::new(&settings.name);
+        Ok(Arc::new(VolumeMount { settings, options, volume, is_source, stalled_since: Mutex::default() }))
     }
 }
 
@@ -54,6 +58,8 @@ struct VolumeMount {
     volume: LocalVolume,
     /// The parameter `source` names this node.
     is_source: bool,
+    /// The start of the latest health check that has returned, if its write stalled.
+    stalled_since: Mutex<Option<Instant>>,
 }
 
 impl Resource for VolumeMount {
@@ -62,7 +68,7 @@ impl Resource for VolumeMount {
             to_outcome(match request.verb {
                 Verb::Validate => Ok(Outcome::done()),
                 Verb::Probe => self.probe().await,
-                Verb::LooksAlive | Verb::IsAlive => self.check_or_thaw(request.deadline).await,
+                Verb::LooksAlive | Verb::IsAlive => self.check_or_report_stall(request.deadline).await,
                 Verb::Online => self.start().await,
                 Verb::Offline => self.stop(GRACE_PERIOD.min(request.deadline / 2)).await,
                 Verb::Terminate => self.stop(Duration::ZERO).await,
@@ -108,10 +114,30 @@ impl VolumeMount {
         }
     }
 
+    /// The first check that stalls returns early, so that the outage is visible long before the checks time out.
+    async fn check_or_report_stall(&self, deadline: Duration) -> io::Result<Outcome> {
+        let (began, limit) = (Instant::now(), STALL_THRESHOLD.min(deadline / 2));
+        let stalled_since = *self.stalled_since.lock();
+        let outcome = match stalled_since {
+            None => timeout(limit, self.check()).await.unwrap_or(Ok(Outcome::running()))?,
+            Some(since) => self.check_or_thaw((since + deadline * 3 / 4).max(began + limit)).await?,
+        };
+        let is_stalled = outcome.is_success() && began.elapsed() >= limit;
+        *self.stalled_since.lock() = is_stalled.then_some(began);
+        if !is_stalled {
+            return Ok(outcome);
+        }
+        Ok(Outcome::running().with_degradation(&format!(
+            "a synced write to {} has taken over {limit:?}, so the service may not respond; the file system is frozen, or a \
+             disk or the replication is stalled; see `dmesg` on both nodes",
+            self.settings.mount_point.display()
+        )))
+    }
+
     /// A service that writes to a frozen file system cannot be stopped, so the check must not fail for that.
-    async fn check_or_thaw(&self, deadline: Duration) -> io::Result<Outcome> {
+    async fn check_or_thaw(&self, thaw_at: Instant) -> io::Result<Outcome> {
         let mut check = std::pin::pin!(self.check());
-        if let Ok(result) = timeout(deadline * 3 / 4, &mut check).await {
+        if let Ok(result) = timeout_at(thaw_at, &mut check).await {
             return result;
         }
         self.thaw().await;
@@ -154,6 +180,7 @@ impl VolumeMount {
     }
 
     async fn start(&self) -> io::Result<Outcome> {
+        *self.stalled_since.lock() = None;
         let promoted = self.volume.read_runtime(RuntimeFile::Promoted)?.and(self.volume.read_minor()?);
         let minor = promoted.ok_or_else(|| io::Error::other("this node is not the primary of the volume"))?;
         let creation = self.volume.read_state().await?.filter(|state| state.standing == Standing::Creating);
@@ -168,6 +195,7 @@ impl VolumeMount {
         }
         let directories = file_system::list_directories(&self.volume, &self.settings);
         for (directory, inner) in &directories {
+            run_blocking("uncover", directory, cover::remove).await?;
             if !run_blocking("inspect", inner, |path| optional_fs::is_present(path)).await? {
                 let is_added = self.is_source && *directory != self.settings.mount_point;
                 self.import(directory, inner, creation.is_some() || is_added).await?;
@@ -178,11 +206,7 @@ impl VolumeMount {
         }
         for (directory, inner) in directories {
             if find_own_mount(directory, minor).await?.is_none() {
-                // A service's user may own a directory above the mount point, and must not choose where it appears.
-                let bind = |path: &Path| {
-                    let target = confined::Dir::open_or_create(path, 0o755)?;
-                    Ok(mount_bind(inner, confined::descriptor_path(&target))?)
-                };
+                let bind = move |path: &Path| cover::bind_over(path, &inner);
                 run_blocking("mount the volume at", directory, bind).await?;
             }
         }
@@ -243,6 +267,7 @@ impl VolumeMount {
                     sleep(UNMOUNT_RETRY_DELAY).await;
                 }
             }
+            run_blocking("uncover", &path, cover::remove).await?;
         }
         Ok(Outcome { text: users::describe_terminated(&terminated), ..Outcome::done() })
     }

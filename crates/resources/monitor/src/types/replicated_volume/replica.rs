@@ -163,6 +163,9 @@ impl LocalReplica {
                 && self.failure.borrow().is_none()
                 && let Err(text) = self.demotion.try_demotion(&device.utilities).await
             {
+                if device.is_mounted()? {
+                    self.demotion.limit_obstacle();
+                }
                 return Ok(Outcome { text, ..Outcome::new(CallVerdict::Running { role: Role::Primary }) });
             }
             if device.run_command("secondary", &[]).await.is_err() {

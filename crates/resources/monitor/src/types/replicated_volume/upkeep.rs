@@ -211,9 +211,6 @@ impl Upkeep {
         let node = &self.context.place.node;
         let reporter = Reporter { replica: &replica, group: &group, node, view, found, link: &self.run.link };
         let report = reporter.create_report(trouble).await?;
-        replica
-            .demotion
-            .expire_if_caused_by(&replica.device.volume.runtime_path(RuntimeFile::Mount).to_string_lossy());
         let obstacle = replica.demotion.check_obstacle(status.is_primary, &status.minors).await;
         self.send_report(with_obstacle(report, &replica.device.utilities.resource, obstacle));
         Ok(())

@@ -1,10 +1,10 @@
 //! The work on a running replica that does not affect who may be promoted: growth, verification and bookkeeping.
 
 use crate::types::drbd::status::{Connection, Disk};
-use crate::types::physical_disk::mounts::find_mount_at;
-use crate::types::replicated_volume::device::{device_number, device_path};
+use crate::types::replicated_volume::device::device_path;
 use crate::types::replicated_volume::observation::Observation;
 use crate::types::replicated_volume::replica::LocalReplica;
+use model::desired::Backing;
 use model::stored::LogPosition;
 use replication::volume::Standing;
 use resource_api::replication::ReplicationView;
@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use volume_storage::backing::Storage;
-use volume_storage::{ReplicaState, RuntimeFile, file_system};
+use volume_storage::{ReplicaState, file_system};
 
 /// The interval at which the storage is checked for holes.
 const ALLOCATION_INTERVAL: Duration = Duration::from_secs(60);
@@ -49,6 +49,9 @@ impl Chores {
         }
         let storage = find_attached_storage(replica, found).await?;
         let state = self.update_state(replica, view, found).await?;
+        if matches!(replica.settings.backing, Backing::Directory(_)) {
+            replica.device.disable_discards().await?;
+        }
         if view.is_frozen {
             return Ok(());
         }
@@ -116,16 +119,12 @@ impl Chores {
 
     fn grow_file_system(&mut self, replica: &LocalReplica, found: &Observation) -> io::Result<()> {
         let (minor, size_kib) = (replica.device.minor()?, found.status.size_kib);
-        let root = replica.device.volume.runtime_path(RuntimeFile::Mount);
         if let Some(result) = self.growth.try_join_next() {
             self.growth_error =
                 result?.map(|kib| self.file_system_kib = kib).err().map(|error| error.to_string());
         } else if !found.status.is_primary {
             self.growth_error = None;
-        } else if self.growth.is_empty()
-            && self.file_system_kib != size_kib
-            && find_mount_at(&root)?.is_some_and(|mount| mount.device == device_number(minor))
-        {
+        } else if self.growth.is_empty() && self.file_system_kib != size_kib && replica.device.is_mounted()? {
             self.growth.spawn(async move { file_system::grow(&device_path(minor)).await.map(|()| size_kib) });
         }
         self.growth_error
