@@ -22,6 +22,7 @@ pub mod fuzzing;
 #[cfg(test)]
 mod golden;
 mod help;
+mod invocation;
 mod layout;
 mod offline;
 mod out;

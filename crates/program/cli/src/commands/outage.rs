@@ -4,6 +4,7 @@ use super::Format;
 use crate::context::Context;
 use crate::failure::CliError;
 use crate::files;
+use crate::invocation::is_started_by_interactive_shell;
 use crate::paint::{Tone, sanitize, tone};
 use api::PlanInputsQuery;
 use planner::foresight::AffectedGroup;
@@ -50,14 +51,12 @@ impl OutageOptions {
     }
 }
 
-/// Whether all three standard streams are terminals. A background job would be stopped if it read from its terminal.
+/// Whether a user has typed the command, and can answer. If the caller is unknown, it may be a script, which must not wait.
 fn is_interactive(context: &Context<'_>) -> bool {
-    let is_background =
-        || rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
     io::stdin().is_terminal()
         && context.out.is_terminal()
         && context.out.stderr_is_terminal()
-        && !is_background()
+        && is_started_by_interactive_shell().unwrap_or(false)
 }
 
 /// Fails unless `request` causes no outage, or the outage is accepted.

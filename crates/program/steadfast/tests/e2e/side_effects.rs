@@ -35,7 +35,11 @@ fn drain_asks_before_an_outage_and_dry_runs_predict_the_command() {
         n2.ok("node resume n1");
         wait_for("a to be online again", || online_on(n2, "a"));
     }
-    // A script is not asked.
+    // A script is not asked, with or without a terminal.
+    let output = n2.run_in_script_on_terminal("node drain n1").ok();
+    assert!(output.contains("group a is down") && !output.contains("[y/N]"), "{output}");
+    n2.ok("node resume n1");
+    wait_for("a to be online again", || online_on(n2, "a"));
     assert!(n2.run("node drain n3").exited(0).stderr.contains("group b is down"));
 
     n2.ok("resource fail a/r");

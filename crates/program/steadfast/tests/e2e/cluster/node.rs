@@ -266,15 +266,23 @@ impl<'c> Node<'c> {
         CommandOutput::of(CompletedCommand::wait(command, self.spawn(arguments), input))
     }
 
-    /// Runs the CLI on a pseudo-terminal, on which `input` is typed. All its output is in `stdout`.
+    /// Types the command, and then `input`, into an interactive shell on a pseudo-terminal. All output is in `stdout`.
     pub(crate) fn run_on_terminal(self, arguments: &str, input: &str) -> CommandOutput {
-        let line = format!("{PROGRAM} {arguments}");
+        self.type_into_shell(&format!("{PROGRAM} {arguments}"), input)
+    }
+
+    /// As [`Self::run_on_terminal`], but the shell starts a script that runs the command.
+    pub(crate) fn run_in_script_on_terminal(self, arguments: &str) -> CommandOutput {
+        self.type_into_shell(&format!("/bin/sh -c '{PROGRAM} {arguments}; exit $?'"), "")
+    }
+
+    fn type_into_shell(self, line: &str, input: &str) -> CommandOutput {
         let command = self.driver().client_command("script").env("SHELL", "/bin/sh");
-        let command = command.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+        let command = command.args(["--quiet", "--return", "--command", "exec /bin/sh -i", "/dev/null"]);
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let command = format!("{}$ steadfast {arguments}", self.name());
-        CommandOutput::of(CompletedCommand::wait(command, child, input))
+        let command = format!("{}$ {line}", self.name());
+        CommandOutput::of(CompletedCommand::wait(command, child, &format!("{line}; exit $?\n{input}")))
     }
 
     /// Starts the CLI on the host, with all three standard streams piped.
