@@ -3,6 +3,7 @@
 use crate::Snapshot;
 use crate::frame::{Frame, Section, card, group_filter};
 use crate::headline::headline;
+use crate::marks::Mark;
 use crate::matrix::matrix;
 use crate::notices::notices;
 use maud::{Markup, html};
@@ -22,9 +23,16 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
                 (matrix(frame, snapshot, verdicts, &[]))
             }))
         }
+        @if let Some(summary) = &snapshot.status.quorum.witness { (tiebreaker_card(summary)) }
         (crate::events::recent_events(snapshot, |_| true, "/console/events"))
     };
     frame.live_page(Some(Section::Overview), &headline, &main)
+}
+
+/// `summary` is the only source of the state: a tiebreaker on standby is never among the missing voters.
+fn tiebreaker_card(summary: &str) -> Markup {
+    let mark = if summary.contains(": up") { Mark::Good } else { Mark::Bad };
+    card("Tiebreaker", &html! { p { (mark.icon()) (summary) } })
 }
 
 fn first_group_card(frame: &Frame) -> Markup {

@@ -187,6 +187,20 @@ fn overview_shows_node_loss_and_quorum_loss() {
     check_page("no-cluster", sign_in::page(&Frame::default(), None), &["steadfast init", "steadfast join"]);
 }
 
+#[test]
+fn overview_shows_the_tiebreaker_and_its_state() {
+    for (summary, mark) in [
+        ("w at 10.0.0.3:7400: up, votes", crate::marks::Mark::Good),
+        ("w at 10.0.0.3:7400: no heartbeat, votes", crate::marks::Mark::Bad),
+        ("vote in dir:/mnt/vote: not responding, votes when needed", crate::marks::Mark::Bad),
+    ] {
+        let now = snapshot(|status, _| status.quorum.witness = Some(summary.to_owned()));
+        let page = overview::page(&frame(), &now, "").into_string();
+        let expected = format!("<h2>Tiebreaker</h2><p>{}{summary}</p>", mark.icon().into_string());
+        assert!(page.contains(&expected), "{page}");
+    }
+}
+
 /// One hour, of which web was down for the second quarter.
 fn outage_history(reason: &str) -> api::History {
     let time = |minute: u32| format!("2026-11-22T17:{minute:02}:00.000Z");

@@ -128,7 +128,8 @@ pub fn status_with_groups(
     }
 }
 
-/// A one-line summary of the tiebreaker. The CLI parses ` at ` and `: up` in it (`offline/snapshot.rs`).
+/// A one-line summary of the tiebreaker. The CLI parses ` at ` and `: up` in it (`offline/snapshot.rs`), and
+/// the console `: up`.
 fn tiebreaker_summary(node: &LocalMember, state: &ClusterState) -> Option<String> {
     let (id, record) = state.witnesses.first_key_value()?;
     let raft_status = node.raft_status();
