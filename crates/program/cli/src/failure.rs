@@ -98,8 +98,21 @@ impl CliError {
     }
 }
 
+/// Whether the daemon lacks the requested endpoint. Every release then refers to its OpenAPI document.
+fn is_unknown_endpoint(problem: &api::Problem) -> bool {
+    problem.kind == api::ProblemKind::NotFound
+        && problem.next.as_ref().is_some_and(|next| next.contains(api::endpoints::OPENAPI.path))
+}
+
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
+        if let ClientError::Problem(problem) = &error
+            && is_unknown_endpoint(problem)
+        {
+            return Self::new("the daemon runs an earlier version, which does not support this command")
+                .because(&problem.message)
+                .next("install this version on all nodes, then run `steadfast cluster upgrade`");
+        }
         let exit = match error {
             ClientError::Problem(_) => Exit::Failed,
             _ => Exit::NoResponse,
@@ -144,6 +157,18 @@ mod tests {
              different path\n  \
              next: systemctl status steadfast; without systemd: steadfast run\n"
         );
+    }
+
+    #[test]
+    fn command_that_the_daemon_lacks_advises_an_upgrade() {
+        let error_with = |next: &str| {
+            CliError::from(ClientError::from(Problem::new(ProblemKind::NotFound, "not found").next(next)))
+        };
+        let error = error_with("GET /v1/openapi.json lists the available endpoints");
+        let text = plain_text(&error);
+        assert!(text.contains("steadfast cluster upgrade") && !text.contains("openapi"), "{text}");
+        assert_eq!(error.exit(), Exit::Failed);
+        assert!(!plain_text(&error_with("steadfast group list")).contains("upgrade"));
     }
 
     #[test]

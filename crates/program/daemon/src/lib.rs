@@ -45,7 +45,7 @@ pub enum StartError {
     #[error(transparent)]
     DataDir(#[from] data_dir::DataDirError),
     /// The event log can be neither read nor recreated.
-    #[error("could not open the event log {}: {source}; check the disk and its free space", path.display())]
+    #[error("could not open the event log {}: {source}; check its owner, the disk and its free space", path.display())]
     Events {
         /// The path of the event log.
         path: PathBuf,
@@ -53,7 +53,7 @@ pub enum StartError {
         source: redb::Error,
     },
     /// The incarnation of this process cannot be recorded.
-    #[error("could not record the new incarnation: {0}; check the disk of `data_dir` and its free space")]
+    #[error("could not record the new incarnation: {0}")]
     Incarnation(#[from] identity::IdentityError),
     /// The TLS key cannot be generated.
     #[error("could not generate a TLS key: {0}")]

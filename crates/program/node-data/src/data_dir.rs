@@ -32,13 +32,25 @@ pub enum DataDirError {
         holder: Option<u32>,
     },
     /// The directory cannot be created or opened.
-    #[error("cannot use the data directory {}: {source}; check `data_dir`, its owner and free space", path.display())]
+    #[error("cannot use the data directory {}: {source}; {}", path.display(), remedy_for(source))]
     Io {
         /// The directory or file.
         path: PathBuf,
         /// The underlying error.
         source: io::Error,
     },
+}
+
+/// The remedy for a failed access to the data directory.
+pub(crate) fn remedy_for(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free space on the disk of `data_dir`",
+        io::ErrorKind::PermissionDenied => {
+            "make the service's user the owner of `data_dir` and its files (`chown -R`), and check their permissions"
+        }
+        io::ErrorKind::ReadOnlyFilesystem => "make the file system of `data_dir` writable",
+        _ => "check `data_dir` and its disk",
+    }
 }
 
 impl DataDir {
@@ -184,6 +196,15 @@ mod tests {
         assert!(error.contains(&format!("process {}", std::process::id())), "{error}");
         drop(first);
         DataDir::take(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn remedy_matches_the_cause() {
+        let text =
+            |kind: io::ErrorKind| DataDirError::Io { path: "/data".into(), source: kind.into() }.to_string();
+        let denied = text(io::ErrorKind::PermissionDenied);
+        assert!(denied.contains("chown") && !denied.contains("free space"), "{denied}");
+        assert!(text(io::ErrorKind::StorageFull).contains("free space"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The identity file of a node, and the incarnations of its data directory: one for each start of the daemon.
 
 use crate::clock;
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, remedy_for};
 use crate::file_watch::Fingerprint;
 use model::Incarnation;
 use model::stored::{DocumentError, Identity, Versioned};
@@ -16,7 +16,7 @@ const INCARNATIONS_MAX: usize = 1_000;
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The file cannot be read or written.
-    #[error("{path}: {source}")]
+    #[error("{path}: {source}; {}", remedy_for(source))]
     Io {
         /// The file.
         path: PathBuf,
@@ -26,6 +26,17 @@ pub enum IdentityError {
     /// The file's content is invalid.
     #[error("{path} is damaged: {source}")]
     Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// The decoding error.
+        source: DocumentError,
+    },
+    /// The list of incarnations is invalid. Without it, the directory cannot be distinguished from an outdated copy.
+    #[error(
+        "{path} is damaged: {source}; remove the file and restart the service. If the other members then reject the \
+         data directory as outdated, `steadfast status` shows how to join again"
+    )]
+    DamagedIncarnations {
         /// The file.
         path: PathBuf,
         /// The decoding error.
@@ -60,7 +71,12 @@ pub fn store(dir: &DataDir, identity: &Identity) -> Result<(), IdentityError> {
 /// Generates a random incarnation for this process, and stores it before any other node learns of it.
 /// Returns all incarnations, with the current one last.
 pub fn begin_incarnation(dir: &DataDir) -> Result<Vec<Incarnation>, IdentityError> {
-    let mut incarnations: Vec<Incarnation> = read(dir, &dir.incarnations())?.unwrap_or_default();
+    let mut incarnations = match read::<Vec<Incarnation>>(dir, &dir.incarnations()) {
+        Err(IdentityError::Unreadable { path, source: source @ DocumentError::Malformed(_) }) => {
+            return Err(IdentityError::DamagedIncarnations { path, source });
+        }
+        stored => stored?.unwrap_or_default(),
+    };
     incarnations.push(Incarnation(clock::random()));
     let surplus = incarnations.len().saturating_sub(INCARNATIONS_MAX);
     incarnations.drain(..surplus);
@@ -88,6 +104,20 @@ mod tests {
         assert_eq!(second.len(), 2);
         assert_eq!(first[0], second[0]);
         assert_ne!(second[0], second[1]);
+    }
+
+    #[test]
+    fn empty_incarnations_file_advises_its_removal() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = DataDir::take(temp.path()).unwrap();
+        std::fs::write(dir.incarnations(), "").unwrap();
+        let error = begin_incarnation(&dir).unwrap_err().to_string();
+        assert!(
+            error.contains("incarnations.json is damaged") && error.contains("remove the file"),
+            "{error}"
+        );
+        std::fs::remove_file(dir.incarnations()).unwrap();
+        assert_eq!(begin_incarnation(&dir).unwrap().len(), 1);
     }
 
     #[test]

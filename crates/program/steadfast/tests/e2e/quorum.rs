@@ -61,10 +61,12 @@ fn without_quorum_reads_succeed_and_writes_fail_naming_the_missing_nodes() {
 fn responses_report_a_failed_read_barrier() {
     const WARNING: &str = "n1 used its own copy of the cluster database, which may be out of date";
     // The group has no standby, so no drill runs.
-    const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\npossible_owners = [\"n2\"]\n";
+    const FILE: &str = "[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\npossible_owners = [\"n2\"]\n\
+        [[group.resource]]\nname = \"r\"\ntype = \"dummy\"\n";
     let cluster = in_process!(3);
     let [n1, n2, n3] = cluster.all();
     n1.apply(FILE).ok();
+    crate::e2e::cluster::wait_for("the group to be online", || crate::e2e::failover::online_on(n1, "web"));
     let roll_back = || n1.run("config rollback --dry-run --skip-validation --json").exited(3);
     let restart = || n1.request_locally("POST", "/v1/resources/web/app/restart", "").problem();
     assert!(!roll_back().stdout.contains("stale_read"));
@@ -79,6 +81,9 @@ fn responses_report_a_failed_read_barrier() {
     }
     let problem = restart();
     assert!(problem.kind == ProblemKind::NotFound && problem.message.contains(WARNING), "{problem:?}");
+    for command in ["resource restart web/r", "resource fail web/r", "drill web --node n2"] {
+        n1.run(command).refused(&["error: no quorum: 1 of 3 voters are up", "steadfast status"]);
+    }
 }
 
 #[test]

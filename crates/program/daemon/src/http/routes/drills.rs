@@ -55,7 +55,10 @@ async fn drill_nodes(api: &ApiState, actor: Actor, request: DrillRequest) -> Api
         })?;
     let nodes = select_nodes(node, &state, group, request.node.as_deref())?;
     if nodes.is_empty() {
-        let reason = "no standby is up; `--node` drills the owner".to_owned();
+        let reason = match node.quorum().has {
+            true => "no standby is up; `--node` drills the owner".to_owned(),
+            false => format!("{} has no quorum and reaches no standby; see `steadfast status`", node.name()),
+        };
         let reason = check_drillable(group).map_or_else(|why| why.to_string(), |()| reason);
         let (group, verdict, output) = (request.group, DrillVerdict::Skipped, String::new());
         return Ok(Json(vec![DrillOutcome { group, node: None, verdict, reason, output, stale_read: None }]));

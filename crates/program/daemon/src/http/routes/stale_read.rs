@@ -12,7 +12,8 @@ pub(super) fn describe_stale_read(node: &LocalMember, failure: &Problem) -> Stri
 }
 
 /// Runs `respond` after a read barrier, and returns its response with the warning if the barrier has failed. An error
-/// that an outdated database could have caused includes the warning in its message.
+/// that an outdated database could have caused includes the warning in its message. Without quorum, groups stop and
+/// nodes are unreachable, so an error about their state begins with the lack of quorum.
 pub(super) async fn after_read_barrier<T>(
     node: &LocalMember,
     respond: impl Future<Output = ApiResult<T>>,
@@ -27,9 +28,17 @@ pub(super) async fn after_read_barrier<T>(
     // Outside a cluster, and after a conflict with `if_revision`, the route reports the barrier's error itself.
     if let Some(failure) =
         failure.filter(|failure| node.id().is_some() && failure.kind != ProblemKind::Conflict)
-        && matches!(problem.kind, ProblemKind::NotFound | ProblemKind::Conflict)
     {
-        problem.message = format!("{}; {}", problem.message, describe_stale_read(node, &failure));
+        match (problem.kind, failure.kind) {
+            (ProblemKind::Conflict | ProblemKind::Unavailable, ProblemKind::NoQuorum) => {
+                problem.message = format!("{}; {}", failure.message, problem.message);
+                problem.next = problem.next.or(failure.next);
+            }
+            (ProblemKind::NotFound | ProblemKind::Conflict, _) => {
+                problem.message = format!("{}; {}", problem.message, describe_stale_read(node, &failure));
+            }
+            _ => {}
+        }
     }
     Err(ApiError(problem))
 }
