@@ -6,7 +6,7 @@
 //!
 //! * [`member`]: this node's identity, the database, the other members and requests to them.
 //! * [`enter`]: forming, joining and restoring a cluster. [`hello`]: the identity handshake. [`force`]: forcing quorum.
-//! * `refusals`: nodes that respond but refuse this one.
+//! * `refusals`: nodes that respond but refuse this one. [`silence`]: why heartbeats are missing.
 //! * [`rotation`]: replacing the cluster's keys.
 //! * [`fence_devices`], [`tiebreaker`]: the devices, and tiebreakers without a process.
 //! * [`liveness`], [`reachability`]: nodes that are alive but unreachable. [`reconcile`]: the voters and their records.
@@ -64,6 +64,7 @@ mod requirements;
 pub mod rotation;
 pub mod running;
 pub mod shutdown_progress;
+pub mod silence;
 pub mod status;
 pub mod subsystems;
 pub mod tasks;

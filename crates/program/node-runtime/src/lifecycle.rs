@@ -26,6 +26,7 @@ pub fn start_tasks(tasks: &TaskDriver, all: &Subsystems) {
     tasks.keep_running("fence device tiebreaker", &all.tiebreaker, tiebreaker::fence_vote::run);
     tasks.keep_running("quorum watch", &all.node, reconcile::watch_quorum);
     tasks.keep_running("refusals", &all.node, refusals::watch_refusals);
+    tasks.keep_running("silent members", &all.node, crate::silence::watch_silent_members);
     start_disk_tasks(tasks, &all.node);
     tasks.keep_running("resource monitor", &all.monitors, |monitors| async move {
         monitors.supervise_built_in().await;
@@ -82,6 +83,7 @@ fn start_resource_tasks(tasks: &TaskDriver, running: &Arc<running::LocalResource
 /// Starts the tasks that observe or change the machine or the whole process.
 fn start_machine_tasks(tasks: &TaskDriver, all: &Subsystems) {
     let running = &all.running;
+    tasks.keep_running("missing addresses", &all.node, crate::silence::watch_own_addresses);
     tasks.keep_running("free memory", &all.node, crate::memory::release_unused);
     tasks.keep_running("drills", &all.drills, drills::run_due_drills);
     tasks.keep_running("static checks", &all.drills, drills::checks::check_periodically);
@@ -132,7 +134,13 @@ fn activate_identity(node: &Arc<LocalMember>) -> Result<(), UnusableIdentityErro
 pub fn load_identity(node: &Arc<LocalMember>) {
     if let Err(error) = activate_identity(node) {
         let cause = error.to_string();
-        let next = crate::member::phase::rejoin_advice(node);
+        let rejoin = crate::member::phase::rejoin_advice(node);
+        let next = match error {
+            UnusableIdentityError::Load(identity::IdentityError::Io { .. }) => {
+                format!("make the file readable and restart the daemon; if the file is lost, {rejoin}")
+            }
+            _ => rejoin,
+        };
         node.log.raise(events::NeitherJoinNorForm { cause: cause.clone(), next: next.clone() });
         node.obstacle.send_replace(MembershipObstacle::Unusable { problem: cause, next });
     }

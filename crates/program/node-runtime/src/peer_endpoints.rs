@@ -2,7 +2,7 @@
 //!
 //! An endpoint with a message type of this crate is declared next to that type.
 
-use api::endpoint::caller::Peer;
+use api::endpoint::caller::{AnyIncarnation, Peer};
 use api::endpoint::{PeerEndpoint, RawBody};
 use execution::forecast::VoterFindings;
 use execution::forecast::alarms::ProtectionHistory;
@@ -71,3 +71,7 @@ pub const TYPE: PeerEndpoint<Peer, TypeName, TypeDescription> = PeerEndpoint::ne
 
 /// Lists the learners from which the leader of a large cluster receives no heartbeats. Since protocol 4.
 pub const LOST_NODES: PeerEndpoint<Peer, BTreeSet<NodeId>, ()> = PeerEndpoint::new("/peer/v1/lost-nodes");
+
+/// Returns why a node or a witness sends no heartbeats, or `null` if it sends them. Since protocol 5.
+pub const SILENCE_REASON: PeerEndpoint<AnyIncarnation, (), Option<String>> =
+    PeerEndpoint::new("/peer/v1/silence-reason");

@@ -25,16 +25,18 @@ pub(crate) async fn run_sender(membership: Arc<ClusterMembership>) {
 fn tick(membership: &ClusterMembership, is_ack_only: bool) {
     let Some(engine) = membership.engine().filter(|engine| !engine.has_stopped()) else { return };
     let keepalives = engine.keepalive_tick(None).messages;
-    // With a full or failing disk, or without its files, the witness votes for as long as it can, but the nodes must not
-    // rely on it.
-    let can_write = || {
-        membership.write_probe.problem().is_none()
-            && membership.dir.file_watch().lost_files().is_none()
-            && !disk_space::is_full(membership.dir.path())
-    };
-    if membership.acceptance() == Acceptance::Accepted && can_write() {
+    if is_reliable(membership) {
         send_heartbeat(membership, &keepalives, is_ack_only);
     }
+}
+
+/// With a full or failing disk, or without its files, the witness votes for as long as it can, but the nodes must not
+/// rely on it.
+pub(crate) fn is_reliable(membership: &ClusterMembership) -> bool {
+    membership.acceptance() == Acceptance::Accepted
+        && membership.write_probe.problem().is_none()
+        && membership.dir.file_watch().lost_files().is_none()
+        && !disk_space::is_full(membership.dir.path())
 }
 
 fn send_heartbeat(membership: &ClusterMembership, keepalives: &[(NodeId, Vec<u8>)], is_ack_only: bool) {

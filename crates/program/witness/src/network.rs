@@ -19,7 +19,7 @@ use model::stored::{Hello, HelloAnswer, PROTOCOL, SoftwareVersion};
 use model::{Incarnation, NodeId};
 use node_data::clock;
 use node_runtime::liveness::{HEARTBEAT_AGES, HeartbeatReport};
-use node_runtime::peer_endpoints::{ECHO, HELLO, INCARNATION, RAFT, RETIRE};
+use node_runtime::peer_endpoints::{ECHO, HELLO, INCARNATION, RAFT, RETIRE, SILENCE_REASON};
 use peer_network::member_directory::CertificateOwner;
 use peer_network::network::{Stream, StreamListener};
 use peer_network::tls;
@@ -48,6 +48,7 @@ pub(crate) async fn run(witness: Arc<Witness>, index: usize) {
         .serve(AuthorizedByConnection(RAFT), handle_raft_message)
         .serve(AuthorizedByConnection(HELLO), handle_hello)
         .serve(AuthorizedByConnection(HEARTBEAT_AGES), report_heartbeat_ages)
+        .serve(AuthorizedByConnection(SILENCE_REASON), report_silence_reason)
         .serve(AuthorizedByConnection(ECHO), echo_message)
         .serve(AuthorizedByConnection(RETIRE), handle_retire)
         .fallback(reject_unknown_request)
@@ -184,6 +185,13 @@ async fn echo_message(_: State<Arc<ClusterMembership>>, message: Bytes) -> Resul
 /// Reports how long ago this witness last heard from each node.
 async fn report_heartbeat_ages(State(membership): State<Arc<ClusterMembership>>) -> Json<HeartbeatReport> {
     Json(HeartbeatReport::new(&membership.incarnations(), membership.started))
+}
+
+/// Reports why this witness sends no heartbeats.
+async fn report_silence_reason(State(membership): State<Arc<ClusterMembership>>) -> Json<Option<String>> {
+    let has_engine = membership.engine().is_some_and(|engine| !engine.has_stopped());
+    let is_sending = has_engine && heartbeat::is_reliable(&membership);
+    Json((!is_sending).then(|| format!("the witness {}", membership.describe())))
 }
 
 /// Handles the notice that the cluster continues without this witness: leaves permanently and moves the files aside.

@@ -224,6 +224,7 @@ fn quorum_peer_routes() -> Router<ApiState> {
     Router::new()
         .serve(peer_endpoints::LOG_SUMMARY, peers::log_summary)
         .serve(peer_endpoints::HAS_DIVERGED, peers::has_diverged)
+        .serve(node_runtime::peer_endpoints::SILENCE_REASON, peers::report_silence_reason)
         .serve(peer_endpoints::TRY_VOTE_PLACE, third_vote::test_location)
         .serve(peer_endpoints::RACE_AT_VOTE_PLACE, third_vote::join_race)
         .serve(peer_endpoints::RAISE_VOTE_NUMBER, third_vote::raise_number)

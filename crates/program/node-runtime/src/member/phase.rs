@@ -3,7 +3,10 @@
 use super::LocalMember;
 use super::obstacle::MembershipObstacle;
 use super::quorum::Quorum;
-use super::sightings::current_sightings;
+use super::sightings::{
+    MISSING_ADDRESS_ADVICE, current_sightings, describe_missing_addresses, describe_silence,
+    lacks_all_addresses,
+};
 use api::{MembershipStatus, Phase};
 use model::{ClusterName, NodeId};
 use peer_network::links::refusal::Refusal;
@@ -52,6 +55,10 @@ fn describe(node: &LocalMember, quorum: &Quorum) -> Description {
         return description;
     }
     let (phase, text, next) = describe_waiting(node, quorum, cluster);
+    let known_cause = if phase == Phase::NoQuorum { describe_known_cause(node, quorum, &text) } else { None };
+    if let Some(description) = known_cause {
+        return description;
+    }
     let has_moved = own.is_some_and(|own| own.endpoints != node.config.endpoints);
     let next = next.map(|next| match has_moved {
         true => format!(
@@ -137,6 +144,24 @@ fn describe_refused(node: &LocalMember, quorum: &Quorum) -> Option<Description> 
         false if quorum.votes == 0 => return None,
         false => (Phase::NoQuorum, text, Some("steadfast status, again in a few seconds".to_owned())),
     })
+}
+
+/// The status of a member without quorum that knows why heartbeats are missing. `general` is its text otherwise.
+fn describe_known_cause(node: &LocalMember, quorum: &Quorum, general: &str) -> Option<Description> {
+    if let Some(cause) = describe_missing_addresses(node).filter(|_| lacks_all_addresses(node)) {
+        return Some((
+            Phase::NoQuorum,
+            format!("no quorum: {cause}"),
+            Some(MISSING_ADDRESS_ADVICE.to_owned()),
+        ));
+    }
+    // If a voter is missing for an unknown reason, the general advice still applies.
+    let causes =
+        quorum.missing.iter().map(|id| describe_silence(node, *id)).collect::<Option<Vec<String>>>()?;
+    let first = node.members.name(*quorum.missing.first()?);
+    let next =
+        format!("on {first}: steadfast status; if it cannot be repaired: steadfast quorum force --help");
+    Some((Phase::NoQuorum, format!("{general}; {}", causes.join("; ")), Some(next)))
 }
 
 /// The commands that end a refusal by another node.

@@ -1,4 +1,4 @@
-//! The evidence that unreachable nodes are alive, as the module `liveness` has last gathered it.
+//! The evidence that unreachable nodes are alive, and why they are silent, as `liveness` and `silence` have last found.
 
 use super::LocalMember;
 use api::{Problem, ProblemKind};
@@ -7,6 +7,7 @@ use model::{Moment, NodeId};
 use node_data::clock;
 use nonpoison::Mutex;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::MutexGuard;
 
 /// Evidence that an unreachable node is alive.
@@ -85,11 +86,21 @@ pub(crate) struct LivenessState {
     /// The latest sightings. Empty while this node has quorum.
     sightings: Mutex<Vec<Sighting>>,
     pub(crate) advertisements: Mutex<BTreeMap<NodeId, Arrivals>>,
+    /// The reasons that running members have reported for sending no heartbeats.
+    pub(crate) silence_reasons: Mutex<BTreeMap<NodeId, String>>,
+    /// This node's addresses that no interface has.
+    pub(crate) missing_addresses: Mutex<Vec<IpAddr>>,
 }
 
 impl Default for LivenessState {
     fn default() -> Self {
-        Self { started: clock::moment(), sightings: Mutex::default(), advertisements: Mutex::default() }
+        Self {
+            started: clock::moment(),
+            sightings: Mutex::default(),
+            advertisements: Mutex::default(),
+            silence_reasons: Mutex::default(),
+            missing_addresses: Mutex::default(),
+        }
     }
 }
 
@@ -111,4 +122,27 @@ pub(crate) fn current_sightings(node: &LocalMember) -> Vec<Sighting> {
 
 pub(crate) fn unreachable_nodes(node: &LocalMember) -> Vec<NodeId> {
     node.other_nodes().into_iter().map(|other| other.id).filter(|id| !node.is_up(*id)).collect()
+}
+
+/// A clause with the reason that a member which is down has reported.
+pub(crate) fn describe_silence(node: &LocalMember, id: NodeId) -> Option<String> {
+    let reason = node.liveness.silence_reasons.lock().get(&id).cloned()?;
+    (!node.is_up(id)).then(|| format!("{} is running and reports: {reason}", node.members.name(id)))
+}
+
+/// The remedy for [`describe_missing_addresses`].
+pub(crate) const MISSING_ADDRESS_ADVICE: &str = "restore the address (see `ip address`), or correct `listen` and `networks` in steadfast.toml and restart the daemon";
+
+/// A clause that lists this node's addresses that no interface has.
+pub(crate) fn describe_missing_addresses(node: &LocalMember) -> Option<String> {
+    let missing: Vec<String> =
+        node.liveness.missing_addresses.lock().iter().map(ToString::to_string).collect();
+    (!missing.is_empty())
+        .then(|| format!("no interface of {} has its address {}", node.name(), missing.join(" or ")))
+}
+
+/// Whether this node has no address left, so that missing heartbeats show nothing about the other members.
+pub(crate) fn lacks_all_addresses(node: &LocalMember) -> bool {
+    let missing = node.liveness.missing_addresses.lock().len();
+    missing > 0 && missing == node.config.endpoints.len()
 }

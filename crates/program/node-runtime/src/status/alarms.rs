@@ -6,7 +6,10 @@ use crate::forecast::probe::{OWN_ALARM_EVENTS, own_alarms};
 use crate::member::LocalMember;
 use crate::member::obstacle::MembershipObstacle;
 use crate::member::quorum::Quorum;
-use crate::member::sightings::current_sightings;
+use crate::member::sightings::{
+    MISSING_ADDRESS_ADVICE, Sighting, current_sightings, describe_missing_addresses, describe_silence,
+    lacks_all_addresses,
+};
 use crate::planning::unsafe_takeovers;
 use crate::recipient_failures::recipient_alarms;
 use api::{Alarm, GroupStatus, ResourceState};
@@ -97,6 +100,9 @@ fn local_alarms(overview: &StatusSources, quorum: &Quorum) -> Vec<Alarm> {
     if let Some((event, text)) = obstacle_alarm(&node.obstacle.borrow()) {
         alarm(event, text);
     }
+    if let Some(cause) = describe_missing_addresses(node) {
+        alarm(events::InterfaceFailed::ENTRY.id, format!("{cause}; {MISSING_ADDRESS_ADVICE}"));
+    }
     if node.raft_status().is_some_and(|raft_status| raft_status.lost.is_some()) {
         alarm(events::AcknowledgedChangesLost::ENTRY.id, LOST_CHANGES_TEXT.to_owned());
     }
@@ -172,16 +178,8 @@ fn member_alarms(overview: &StatusSources, quorum: &Quorum) -> Vec<Alarm> {
             continue;
         }
         if !node.is_up(other.id) {
-            let ago = node.last_seen(other.id);
-            let text = ago.map_or_else(
-                || "no heartbeat received since this node started".to_owned(),
-                |ago| format!("no heartbeat for {}", model::HumanDuration(ago)),
-            );
             let evidence = sightings.iter().find(|sighting| sighting.is_about(other.id));
-            let alive = evidence.map_or_else(String::new, |sighting| {
-                format!(", but the node is alive: {}", sighting.describe(node).1)
-            });
-            alarm(events::NodeDown::ENTRY.id, name, text + alive.as_str());
+            alarm(events::NodeDown::ENTRY.id, name, describe_down_member(node, other.id, evidence));
             continue;
         }
         for (network, endpoint) in other.endpoints.iter().enumerate() {
@@ -196,6 +194,22 @@ fn member_alarms(overview: &StatusSources, quorum: &Quorum) -> Vec<Alarm> {
         }
     }
     alarms
+}
+
+/// The alarm text for a member whose heartbeats are missing, with the cause if it is known.
+fn describe_down_member(node: &LocalMember, id: NodeId, evidence: Option<&Sighting>) -> String {
+    if lacks_all_addresses(node) {
+        return format!("its state is unknown, because {} has lost its own address", node.name());
+    }
+    let text = node.last_seen(id).map_or_else(
+        || "no heartbeat received since this node started".to_owned(),
+        |ago| format!("no heartbeat for {}", model::HumanDuration(ago)),
+    );
+    match (describe_silence(node, id), evidence) {
+        (Some(cause), _) => format!("{text}, but {cause}; run `steadfast status` there"),
+        (None, Some(sighting)) => format!("{text}, but the node is alive: {}", sighting.describe(node).1),
+        (None, None) => text,
+    }
 }
 
 /// The alarms for the old nodes that a restored cluster waits for.

@@ -65,6 +65,10 @@ fn full_disks_on_majority_are_reported_block_writes_and_recover() {
     }
     n1.until("no quorum", |status| !status.quorum.has);
     n1.run("credential create none").refused(&["no quorum", "n2", "n3"]);
+    n1.until("the peer reports the cause", |status| {
+        let cause = "n2 is running and reports: the disk of /steadfast/data is full";
+        status.membership.text.contains(cause) && status.alarms.iter().any(|alarm| alarm.text.contains(cause))
+    });
 
     for disk in &disks {
         disk.free().unwrap();

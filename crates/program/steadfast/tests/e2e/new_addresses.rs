@@ -56,6 +56,13 @@ fn two_nodes_and_a_witness_find_each_other_at_new_addresses() {
         node.until("three votes", |status| status.quorum.has && status.quorum.present == 3);
     }
     eventually("the group to run", || crate::e2e::failover::online_on(n2, "web").is_some());
+
+    n1.sh("ip addr del 10.99.0.101/24 dev eth0; ip addr del 10.99.1.101/24 dev eth1");
+    let status = n1.until("n1 reports its own addresses", |status| {
+        status.membership.text == "no quorum: no interface of n1 has its address 10.99.0.101 or 10.99.1.101"
+    });
+    assert!(status.alarms.iter().any(|alarm| alarm.event == events::InterfaceFailed::ENTRY.id), "{status:?}");
+    assert!(status.membership.next.is_some_and(|next| next.contains("ip address")));
 }
 
 #[test]

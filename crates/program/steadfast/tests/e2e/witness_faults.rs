@@ -170,6 +170,9 @@ fn witness_with_a_full_disk_reports_it_and_votes_again_when_there_is_space() {
     let mut file = FILE.to_owned();
     n1.until("the witness is missing before any write", |status| status.quorum.missing == ["n3"]);
     n3.until("the witness reports the cause", |status| status.membership.text.contains("its disk is full"));
+    n1.until("a node reports the cause", |status| {
+        status.alarms.iter().any(|alarm| alarm.node == "n3" && alarm.text.contains("its disk is full"))
+    });
     eventually("the witness database stops", || {
         file.push_str(&"# a comment that takes space\n".repeat(500));
         n1.apply(&file).ok();
@@ -205,4 +208,9 @@ fn witness_with_damaged_files_reports_the_cause() {
             status.membership.text.contains(expected) && status.membership.text.contains(file)
         });
     }
+    // A file that cannot be examined is not a missing one. Root ignores a wrong owner, but not a loop of links.
+    n3.stop();
+    n3.sh("for file in /steadfast/data/*/identity.json; do rm $file; ln -s identity.json $file; done");
+    n3.start_witness();
+    n3.until("the inaccessible membership", |status| status.membership.text.contains("cannot vote"));
 }

@@ -138,6 +138,14 @@ pub(super) async fn report_heartbeat_ages(
     Json(node_runtime::liveness::own_report(&node))
 }
 
+/// Reports why this node sends no heartbeats.
+pub(super) async fn report_silence_reason(
+    State(node): State<Arc<LocalMember>>,
+    _: AnyIncarnation,
+) -> Json<Option<String>> {
+    Json(node_runtime::silence::own_reason(&node))
+}
+
 /// Returns the body of a path probe.
 pub(super) async fn echo_message(
     _: State<Arc<LocalMember>>,
