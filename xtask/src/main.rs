@@ -4,6 +4,7 @@
 //! packages that it needs ([`prereqs`]), and prints every Cargo command before it runs it.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
+mod book;
 mod cargo;
 mod distributions;
 mod full;
@@ -38,6 +39,7 @@ Usage: cargo xtask TASK [ARGS]
                   run random faults and administrator actions against a real cluster (docs/chaos.md)
   prereqs [--full]
                   install the packages that the tests need
+  book            build the manual as a site, and print the path of its start page
   deb|rpm [--arch x86_64|aarch64] [DIR]
                   build a package into DIR (default: under target/)
   test-packages   lint both packages; test them and `cargo install --git` on a clean root file system
@@ -71,6 +73,7 @@ fn main() -> ExitCode {
         ("demo", _) => demo(&args),
         ("chaos", rest) => chaos(rest),
         ("bench", rest) => bench(rest),
+        ("book", []) => book::build_site().map(|site| println!("{}", site.join("index.html").display())),
         ("deb" | "rpm", rest) => packages::build(task, rest),
         ("test-packages", rest) => test_packages(rest),
         ("test-arm64", []) => packages::test_arm64(),

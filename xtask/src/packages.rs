@@ -7,7 +7,7 @@ use crate::cargo::BUILD_CONFIG;
 use crate::distributions::Distribution;
 use crate::prereqs::Packages;
 use crate::releases::RELEASES;
-use crate::{Failure, cargo};
+use crate::{Failure, book, cargo};
 use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -43,6 +43,7 @@ pub(crate) fn build(format: &str, args: &[&str]) -> Result<(), Failure> {
 
 fn build_package(format: &str, architecture: &str, binaries: &Path, into: &Path) -> Result<(), Failure> {
     let mut build = script("build");
+    build.env("PACKAGE_SITE", book::build_site()?);
     if architecture != ARCH {
         ensure_packages(&["qemu-user"])?;
     }
@@ -55,7 +56,7 @@ pub(crate) fn test(distribution: Option<&Distribution>) -> Result<(), Failure> {
     let [_, third, second] = &RELEASES;
     let dirs = [build_binaries(ARCH)?, third.find_or_build()?, second.find_or_build()?, install_from_git()?];
     let suite = distribution.map(|distribution| ("PACKAGE_TEST_SUITE", distribution.suite));
-    cargo::pass_through(script("test").args(dirs).envs(suite))
+    cargo::pass_through(script("test").args(dirs).envs(suite).env("PACKAGE_SITE", book::build_site()?))
 }
 
 /// Installs the last commit with Cargo, as a user without a checkout does. Returns the directory with both programs.

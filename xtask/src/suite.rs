@@ -193,7 +193,7 @@ pub(crate) fn newest_postgresql() -> Option<PathBuf> {
 }
 
 /// Installs a package under `target` if `micromamba` is available, and returns the directory of `program`.
-fn install_conda_package(package: &str, program: &str) -> Option<PathBuf> {
+pub(crate) fn install_conda_package(package: &str, program: &str) -> Option<PathBuf> {
     let prefix = target_dir().join(package.replace('=', "-"));
     let bin_dir = prefix.join("bin");
     if !bin_dir.join(program).is_file() {

@@ -1,4 +1,4 @@
-//! The packages contain all examples, and every file that their manual refers to.
+//! The packages contain the site, all examples, and every file that their manual refers to.
 
 // needs-packages: rpm
 
@@ -29,12 +29,17 @@ fn output_of(command: &mut Command) -> String {
 /// Builds a package, and lists it with a command that prints the mode first and the path last.
 fn build_manual(format: &str, list: &[&str]) -> Manual {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("packaged-manual-{format}"));
-    fs::create_dir_all(&dir).expect("created");
+    let site = dir.join("site");
+    fs::create_dir_all(&site).expect("created");
+    for name in ["index.html", "NOTICE.txt"] {
+        fs::write(site.join(name), name).expect("written");
+    }
     for program in ["steadfast", "steadfast-plugin-host"].map(|name| dir.join(name)) {
         fs::write(&program, PROGRAM).expect("written");
         fs::set_permissions(program, fs::Permissions::from_mode(0o755)).expect("executable");
     }
     let mut build = Command::new(root().join("packaging/build"));
+    build.env("PACKAGE_SITE", site);
     let package = output_of(build.env("PACKAGE_COMPRESSION", "none").arg(format).args([&dir, &dir]));
     let listing = output_of(Command::new(list[0]).args(&list[1..]).arg(package.trim()));
     let entry = |line: &str| Some((line.split_once(DOC_DIR)?.1.into(), line.get(3..4)? == "x"));
@@ -93,6 +98,7 @@ fn missing_references(manual: &Manual, page: &Path) -> Vec<String> {
 }
 
 fn assert_complete(manual: &Manual) {
+    assert_eq!(manual.get(Path::new("html/index.html")), Some(&false));
     for file in output_of(Command::new("find").args(["examples", "-type", "f"])).lines().map(Path::new) {
         assert_eq!(manual.get(file), Some(&read(file).starts_with("#!/")), "mode of {}", file.display());
     }
