@@ -7,6 +7,7 @@ mod diff;
 mod hints;
 mod hooks_and_defaults;
 mod imported;
+mod manual;
 mod node_config;
 mod properties;
 mod renames;
