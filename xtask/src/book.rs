@@ -51,7 +51,7 @@ pub(crate) fn build_site() -> Result<PathBuf, Failure> {
     let dir = cargo::target_dir().join("book");
     let run_tool = |tool: &Tool, action: &str| {
         let mut command = Command::new(tool.name);
-        cargo::pass_through(command.env("PATH", &search_path).arg(action).arg(&dir))
+        cargo::pass_through(command.env("PATH", &search_path).env("RUST_LOG", "warn").arg(action).arg(&dir))
     };
     let describe = |error: io::Error| format!("cannot prepare {}: {error}", dir.display());
     write_sources(&dir, &sources::collect_files()?).map_err(describe)?;
