@@ -76,7 +76,8 @@ response of the HTTP API as one indented document. Streaming commands (`events -
 command to run next.
 
 Commands prompt only on a terminal. Those with the option `--yes` ask for confirmation if they would leave
-a group down as a side effect. `demo` offers to keep its cluster running, `join --token -` prompts for the
+a group down as a side effect, but only if an interactive shell has started them, directly or through `sudo` or `doas`.
+`demo` offers to keep its cluster running, `join --token -` prompts for the
 token, and `secret set` for the value.
 
 Secrets on the command line are visible in the process list. Pass the join token on standard input

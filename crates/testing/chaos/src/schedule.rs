@@ -29,9 +29,6 @@ const SETTLE_PERCENT: u64 = 65;
 /// The probability, in percent, of a fault of the database while no condition is active. 100 steps then have about ten.
 const DATABASE_PERCENT: u64 = 30;
 
-/// The probability, in percent, of memory pressure while no condition is active.
-const PRESSURE_PERCENT: u64 = 12;
-
 /// The faults that a schedule draws from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Faults {
@@ -135,13 +132,11 @@ pub(crate) fn generate(seed: u64, count: u32, faults: Faults) -> Vec<Step> {
             let action;
             (action, follow_up) = unused_database_faults.remove(random.0.index(unused_database_faults.len()));
             action
-        } else if faults == Faults::WithVolume && active.is_empty() && random.0.percent(PRESSURE_PERCENT) {
-            Action::PressMemory(random.role())
         } else if random.0.percent(END_PERCENT[active.len()]) {
             Action::End(active.remove(random.0.index(active.len())).0)
         } else {
             loop {
-                match random.action() {
+                match if faults == Faults::WithVolume { random.volume_action() } else { random.action() } {
                     Action::Begin(new) if active.iter().any(|(_, old)| conflicts(old, &new)) => {}
                     Action::RollBackRename if renames == 0 => {}
                     action => break action,
@@ -241,6 +236,23 @@ impl Random {
             _ => Condition::Edit(self.edit()),
         };
         Action::Begin(condition)
+    }
+
+    /// The faults that matter most for a volume replace the steps that its workload would skip.
+    fn volume_action(&mut self) -> Action {
+        use Process::{Daemon, GateKeeper, PluginHost};
+        match self.action() {
+            Action::Publish(role, false) => Action::PressMemory(role),
+            Action::Publish(role, true) => Action::Begin(Condition::FullDisk(role)),
+            Action::Break(BrokenAssumption::CrashLoop | BrokenAssumption::PublishOverEdit) => {
+                Action::Begin(Condition::PowerLoss(self.role()))
+            }
+            Action::Begin(Condition::BrokenService(_) | Condition::Stall(GateKeeper | PluginHost, _)) => {
+                Action::Begin(Condition::Stall(Daemon, self.role()))
+            }
+            Action::BriefStall(GateKeeper | PluginHost, role, time) => Action::BriefStall(Daemon, role, time),
+            action => action,
+        }
     }
 
     fn broken_assumption(&mut self, role: Role) -> BrokenAssumption {

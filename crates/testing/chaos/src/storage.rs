@@ -11,12 +11,18 @@ use crate::workload::Workload;
 
 const VOLUMES_DIR: &str = "/var/lib/steadfast-volumes";
 
-/// Takes all but 48 MiB of the available memory, and writes more than that to the volume if it is mounted.
+/// Takes the free memory, and writes to the volume, or on the standby to the local disk, so that the kernel must reclaim
+/// pages. It fails if that has not happened. The running programs stay in memory, because user-mode Linux takes minutes to
+/// page them in again, and the steps are small, because it cannot preempt a system call.
 /// Both files have no name, so they are freed even if the shell is killed.
 pub(crate) const PRESS_MEMORY: &str = "mkdir -p /run/hog; mount -t tmpfs -o size=100% hog /run/hog
     exec 3>/run/hog/memory 4>/var/lib/mysql/pressure; umount -l /run/hog; rm /var/lib/mysql/pressure
-    fallocate -l $(($(awk '/MemAvailable/ {print $2}' /proc/meminfo) - 49152))K /proc/self/fd/3
-    for round in 1 2 3 4; do dd if=/dev/zero of=/proc/self/fd/4 bs=1M count=16 conv=fsync; done";
+    for kib in $(seq 0 16384 $(awk '/MemFree/ {print $2 - 16384}' /proc/meminfo)); do
+        fallocate -o ${kib}K -l 16M /proc/self/fd/3
+    done
+    reclaimed=$(grep pgsteal /proc/vmstat)
+    dd if=/dev/zero of=/proc/self/fd/4 bs=256k count=96 oflag=dsync
+    test \"$(grep pgsteal /proc/vmstat)\" != \"$reclaimed\"";
 
 /// A shell command that fills or frees the file system with the backing files.
 pub(crate) fn fill_command(is_full: bool) -> String {

@@ -282,11 +282,14 @@ fn describe_doubt(group: &GroupSpec, to: &NodeName, doubt: &TakeoverDoubt) -> (S
     match doubt {
         TakeoverDoubt::FailedRecently(resource) => (
             ", but the group has recently failed on that node".to_owned(),
-            format!("removing the cause on {to}, then `steadfast resource clear {}/{resource}`", group.name),
+            format!(
+                "a repair on {to} (see `steadfast logs {0}/{resource}`), then `steadfast resource clear {0}/{resource}`",
+                group.name
+            ),
         ),
         TakeoverDoubt::NotReady(why) => (
             format!(", but is not ready for the group: {why}"),
-            format!("removing the cause on {to} (see `steadfast doctor`)"),
+            format!("a repair on {to}; `steadfast doctor` shows the steps"),
         ),
     }
 }

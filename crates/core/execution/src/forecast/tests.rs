@@ -164,7 +164,10 @@ fn drained_or_failing_standby_gives_no_protection() {
     cluster.view.nodes[1].availability = NodeAvailability::Up;
     cluster.fail_starts_on("n2");
     let loss = cluster.expect(ProtectionState::Unprotected, "but the group has recently failed on that node");
-    assert_eq!(loss.remedy.unwrap(), "removing the cause on n2, then `steadfast resource clear web/r`");
+    assert_eq!(
+        loss.remedy.unwrap(),
+        "a repair on n2 (see `steadfast logs web/r`), then `steadfast resource clear web/r`"
+    );
 }
 
 #[test]

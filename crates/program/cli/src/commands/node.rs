@@ -31,7 +31,7 @@ pub(crate) enum Command {
     },
     /// Move all groups off a node and stop placing groups on it
     ///
-    /// A group that no other node can run is stopped. On a terminal, the command lists such groups and asks for
+    /// A group that no other node can run is stopped. In an interactive shell, the command lists such groups and asks for
     /// confirmation first.
     Drain {
         /// Node name

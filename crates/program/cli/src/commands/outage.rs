@@ -17,7 +17,7 @@ const ANSWER_BYTES_MAX: u64 = 256;
 /// The options of the commands that can take a group down as a side effect.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct OutageOptions {
-    /// Do not ask for confirmation on a terminal if a group would be left down as a side effect
+    /// Do not ask for confirmation if a group would be left down as a side effect
     #[arg(long, short = 'y')]
     yes: bool,
     /// Change nothing and exit with code 1 if a group would be left down as a side effect

@@ -19,15 +19,22 @@ pub(crate) fn list(groups: &[GroupStatus], width: Option<u16>) -> String {
     let row = |group: &GroupStatus| {
         let resources = group.resources.len().to_string();
         let owner = or_dash(owners_with_roles(group).as_deref());
-        let reason =
-            group.degraded.as_ref().filter(|_| !group.state.is_failed_or_partial()).unwrap_or(&group.reason);
-        let reason = if group.is_starting() && group.degraded.is_none() { NO_LISTENER_YET } else { reason };
-        vec![sanitize(&group.name), group_state(group), owner, resources, sanitize(reason)]
+        vec![sanitize(&group.name), group_state(group), owner, resources, sanitize(select_reason(group))]
     };
     table(&["GROUP", "STATE", "OWNER", "RESOURCES", "REASON"], groups.iter().map(row).collect(), width)
 }
 
-fn group_state(group: &GroupStatus) -> String {
+/// The text that best explains the group's state.
+pub(super) fn select_reason(group: &GroupStatus) -> &str {
+    match &group.degraded {
+        None if group.is_starting() => NO_LISTENER_YET,
+        Some(reason) if !group.state.is_failed_or_partial() => reason,
+        _ => &group.reason,
+    }
+}
+
+/// Renders the group's state as one coloured word or two.
+pub(super) fn group_state(group: &GroupStatus) -> String {
     match group.degraded {
         _ if group.state == GroupState::Online && lacks_primary(group) => tone("no primary", Tone::Bad),
         Some(_) if group.state == GroupState::Online => tone("degraded", Tone::Warning),
@@ -96,8 +103,8 @@ fn resource_state(resource: &ResourceStatus) -> String {
 }
 
 /// Renders the latest failure of each resource as a paragraph; empty if there is none.
-pub(crate) fn failures(groups: &[GroupStatus], width: Option<u16>) -> String {
-    let mut lines = groups.iter().flat_map(|group| {
+pub(crate) fn failures<'a>(groups: impl IntoIterator<Item = &'a GroupStatus>, width: Option<u16>) -> String {
+    let mut lines = groups.into_iter().flat_map(|group| {
         group.resources.iter().filter_map(move |resource| {
             let line = format!("{}/{} {}", group.name, resource.name, resource.last_failure.as_ref()?);
             Some(format!("{}\n", wrap(&sanitize(&line), width, 2)))

@@ -57,7 +57,7 @@ pub(crate) fn show(node: &NodeStatus, width: Option<u16>) -> String {
 }
 
 /// Lists the resource types and resources that the node cannot run, one per line.
-pub(crate) fn not_ready(node: &NodeStatus) -> Vec<String> {
+fn not_ready(node: &NodeStatus) -> Vec<String> {
     node.not_ready.iter().map(format_not_ready).collect()
 }
 
@@ -67,12 +67,16 @@ pub(crate) fn deprioritized(node: &NodeStatus) -> Vec<String> {
 }
 
 fn format_not_ready(entry: &api::NotReady) -> String {
-    let subject = match (&entry.group, &entry.resource) {
+    sanitize(&format!("{}: {}", readiness_subject(entry), entry.reason))
+}
+
+/// The resource type, and the resource if the entry is about one.
+pub(super) fn readiness_subject(entry: &api::NotReady) -> String {
+    match (&entry.group, &entry.resource) {
         (Some(group), Some(resource)) => format!("{} ({group}/{resource})", entry.kind),
         (None, Some(resource)) => format!("{} ({resource})", entry.kind),
         _ => entry.kind.clone(),
-    };
-    sanitize(&format!("{subject}: {}", entry.reason))
+    }
 }
 
 fn votes(node: &NodeStatus) -> &'static str {

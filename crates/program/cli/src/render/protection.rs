@@ -53,7 +53,7 @@ pub(crate) fn summary<'a>(
 }
 
 /// The evidence that "protected" rests on.
-fn successor_evidence(protection: &Protection) -> Option<&Evidence> {
+pub(super) fn successor_evidence(protection: &Protection) -> Option<&Evidence> {
     let successor =
         protection.successor.as_ref().filter(|_| protection.state == ProtectionState::Protected)?;
     protection.evidence.iter().find(|evidence| evidence.node == *successor)
@@ -115,7 +115,8 @@ fn advice(protection: &Protection, width: Option<u16>) -> String {
     next.chain(remedy).map(|line| format!("  {}\n", wrap(&line, width, 4))).collect()
 }
 
-fn verdict(state: ProtectionState) -> String {
+/// Renders the state in its colour.
+pub(super) fn verdict(state: ProtectionState) -> String {
     let colour = match state {
         ProtectionState::Protected => Tone::Good,
         ProtectionState::Unprotected => Tone::Bad,
@@ -124,7 +125,8 @@ fn verdict(state: ProtectionState) -> String {
     tone(&sanitize(state.label()), colour)
 }
 
-fn subject(groups: &[&str]) -> String {
+/// The names or the number of the groups, with `is` or `are`.
+pub(super) fn subject(groups: &[&str]) -> String {
     match groups {
         [] => String::new(),
         [group] => format!("{} is", sanitize(group)),

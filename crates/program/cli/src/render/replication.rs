@@ -6,14 +6,14 @@ use crate::table::table;
 use api::{GroupStatus, ReplicaRole, ReplicaState, ReplicaStatus};
 
 /// Renders one line for each group whose replicas the cluster tracks. The list of groups shows the roles of the others.
-pub(crate) fn summary(groups: &[GroupStatus], width: Option<u16>) -> String {
+pub(crate) fn summary<'a>(groups: impl IntoIterator<Item = &'a GroupStatus>, width: Option<u16>) -> String {
     let line = |group: &GroupStatus| {
         let tracked = group.replication.iter().flatten().filter(|replica| replica.in_sync.is_some());
         let parts: Vec<String> = tracked.map(summarize_replica).collect();
         let text = format!("replication of {}: {}", sanitize(&group.name), parts.join("; "));
         (!parts.is_empty()).then(|| format!("{}\n{}", wrap(&text, width, 2), slot_warnings(group, width)))
     };
-    groups.iter().filter_map(line).collect()
+    groups.into_iter().filter_map(line).collect()
 }
 
 fn slot_warnings(group: &GroupStatus, width: Option<u16>) -> String {

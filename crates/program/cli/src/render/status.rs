@@ -1,48 +1,58 @@
-//! Renders the status: the connected node, quorum, nodes, groups and alarms.
+//! Renders the status: whether anything is wrong, the problems, and then the groups, the nodes and quorum.
 
-use super::{groups, labelled_lines, nodes, protection, replication, wrap};
+mod group_table;
+mod problems;
+mod summary;
+
+use super::{labelled_lines, nodes, wrap};
 use crate::paint::{Tone, sanitize, tone};
-use crate::table::table;
-use api::{Alarm, Phase, Quorum, Status};
+use api::{Phase, Quorum, Status};
+use problems::Problem;
 
 const UNKNOWN_CLUSTER: &str = "nodes and groups: unknown without the cluster database; query another node";
 
 /// Renders the status.
 pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
-    let mut blocks = vec![labelled_lines(&heading_lines(status), width)];
-    if !status.nodes.is_empty() {
-        blocks.push(nodes::list(&status.nodes, Some(&status.node), width));
-    }
-    let not_ready = not_ready(status, width);
-    if !not_ready.is_empty() {
-        blocks.push(not_ready);
-    }
+    let problems = problems::collect(status);
+    let mut blocks = vec![
+        format!("{}\n", wrap(&summary::first_line(status, &problems), width, 2)),
+        summary::list(&problems, width),
+    ];
     if !status.knows_cluster() {
         blocks.push(format!("{}\n", tone(UNKNOWN_CLUSTER, Tone::Bad)));
-        blocks.extend((!status.alarms.is_empty()).then(|| alarms(&status.alarms, width)));
     } else if status.cluster.is_some() {
-        blocks.push(
-            groups::list(&status.groups, width)
-                + &groups::failures(&status.groups, width)
-                + &groups::state_left_behind(&status.groups, width),
-        );
-        blocks.extend(Some(replication::summary(&status.groups, width)).filter(|text| !text.is_empty()));
-        blocks.extend(Some(forecast(status, width)).filter(|text| !text.is_empty()));
-        blocks.push(alarms(&status.alarms, width));
+        let has_alarm_with = |text: &str| status.alarms.iter().any(|alarm| alarm.text.contains(text));
+        blocks.push(group_table::render(&status.groups, &problems, width));
+        blocks.push(group_table::notes(&status.groups, has_alarm_with, width));
     }
-    if let Some(next) = next_hint(status) {
-        blocks.push(format!("{} {}\n", tone("next:", Tone::Strong), wrap(&next, width, 6)));
+    if !status.nodes.is_empty() {
+        blocks.push(nodes::list(&status.nodes, Some(&status.node), width));
+        blocks.push(deprioritized(status, width) + &quorum_warning(status, width));
     }
+    blocks.push(labelled_lines(&cluster_lines(status, &problems), width));
+    if let Some(next) = status
+        .membership
+        .next
+        .as_ref()
+        .filter(|next| problems.iter().all(|it| it.next.as_ref() != Some(next)))
+    {
+        blocks.push(format!("{} {}\n", tone("next:", Tone::Strong), wrap(&sanitize(next), width, 6)));
+    }
+    blocks.retain(|block| !block.is_empty());
     blocks.join("\n")
 }
 
-fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
+fn cluster_lines(status: &Status, problems: &[Problem<'_>]) -> Vec<(&'static str, String)> {
     let cluster = match &status.cluster {
         Some(name) if !status.knows_cluster() => name.clone(),
         Some(name) => format!("{name}, revision {}, profile {}", status.revision, status.profile),
         None => "none".to_owned(),
     };
-    let phase_text = tone(&sanitize(&status.membership.text), phase_tone(status.membership.phase));
+    let is_listed = problems.first().is_some_and(|problem| problem.causes.contains(&status.membership.text));
+    let phase_text = tone(
+        &sanitize(if is_listed { "see problem 1" } else { &status.membership.text }),
+        phase_tone(status.membership.phase),
+    );
     let mut lines =
         vec![("cluster", sanitize(&cluster)), ("node", format!("{}: {phase_text}", sanitize(&status.node)))];
     if status.membership.phase == Phase::Witness {
@@ -58,13 +68,6 @@ fn heading_lines(status: &Status) -> Vec<(&'static str, String)> {
     }
     if let Some(witness) = &status.quorum.witness {
         lines.push(("witness", sanitize(witness)));
-    }
-    // `none` means that the node has no cluster, which the node line already states.
-    if let Some(reason) =
-        status.database.reason.as_ref().filter(|_| status.database.state != api::DatabaseState::None)
-    {
-        let state = tone(&sanitize(status.database.state.as_str()), Tone::Bad);
-        lines.push(("database", format!("{state}: {}", sanitize(reason))));
     }
     if let Some(generation) = status.baseline.generation {
         let rollout = status.baseline.rollout.as_ref().map_or_else(String::new, |r| format!(", rollout {r}"));
@@ -96,13 +99,7 @@ fn quorum(quorum: &Quorum) -> String {
     format!("{word}: {} of {} votes present, {} needed{missing}", quorum.present, quorum.votes, quorum.needed)
 }
 
-/// The forecast of each group, and a warning if the cluster itself cannot lose a voter.
-fn forecast(status: &Status, width: Option<u16>) -> String {
-    let groups =
-        status.groups.iter().filter_map(|group| Some((group.name.as_str(), group.current_forecast()?)));
-    protection::summary(groups, width) + &quorum_warning(status, width)
-}
-
+/// Warns if the cluster cannot lose a voter.
 fn quorum_warning(status: &Status, width: Option<u16>) -> String {
     if status.lacks_spare_vote() {
         let has_exceptions = status.groups.iter().any(|group| group.runs_without_quorum);
@@ -129,35 +126,14 @@ fn quorum_warning(status: &Status, width: Option<u16>) -> String {
     String::new()
 }
 
-fn not_ready(status: &Status, width: Option<u16>) -> String {
+fn deprioritized(status: &Status, width: Option<u16>) -> String {
     let lines_of = |node: &api::NodeStatus| {
-        let name = sanitize(&node.name);
-        let cannot = tone(&format!("{name} is not ready for"), Tone::Bad);
-        let lowered = tone(&format!("other nodes are preferred to {name} for"), Tone::Warning);
-        let not_ready = nodes::not_ready(node).into_iter().map(move |what| format!("{cannot} {what}"));
-        let lowered = nodes::deprioritized(node).into_iter().map(move |what| format!("{lowered} {what}"));
-        not_ready.chain(lowered).map(|line| format!("{}\n", wrap(&line, width, 2)))
+        let head = tone(&format!("other nodes are preferred to {} for", sanitize(&node.name)), Tone::Warning);
+        nodes::deprioritized(node)
+            .into_iter()
+            .map(move |what| format!("{}\n", wrap(&format!("{head} {what}"), width, 2)))
     };
     status.nodes.iter().flat_map(lines_of).collect()
-}
-
-fn alarms(alarms: &[Alarm], width: Option<u16>) -> String {
-    if alarms.is_empty() {
-        return "no alarms\n".to_owned();
-    }
-    let row = |alarm: &Alarm| {
-        vec![tone(&alarm.event.to_string(), Tone::Bad), sanitize(&alarm.node), sanitize(&alarm.text)]
-    };
-    table(&["ALARM", "NODE", "MESSAGE"], alarms.iter().map(row).collect(), width)
-}
-
-/// Returns the node's own hint, or else the `explain` command for the first alarm. `doctor` is also suggested if
-/// an article covers any of the alarms.
-fn next_hint(status: &Status) -> Option<String> {
-    let is_known = status.alarms.iter().any(|alarm| ::articles::for_event(alarm.event).next().is_some());
-    let doctor = if is_known { "steadfast doctor, or " } else { "" };
-    let alarm = status.alarms.first().map(|alarm| format!("{doctor}steadfast explain {}", alarm.event));
-    status.membership.next.as_deref().map(sanitize).or(alarm)
 }
 
 #[cfg(test)]
@@ -169,6 +145,69 @@ mod tests {
 
     fn check_status(name: &str, sample: &Status) {
         check_screen(&format!("status_{name}.txt"), &status(sample, Some(80)));
+    }
+
+    /// The responses of a real pair of nodes with a witness, by the name of the incident.
+    fn load_incidents() -> std::collections::BTreeMap<String, Status> {
+        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/incidents")).unwrap();
+        let load = |path: std::path::PathBuf| {
+            let sample = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+            (path.file_stem().unwrap().to_string_lossy().into_owned(), sample)
+        };
+        files.map(|entry| load(entry.unwrap().path())).collect()
+    }
+
+    #[test]
+    fn incidents_show_every_alarm_and_a_command_for_each_problem() {
+        for (name, sample) in load_incidents() {
+            check_status(&format!("incident_{name}"), &sample);
+            let found = problems::collect(&sample);
+            assert!(
+                sample.alarms.iter().all(|alarm| found.iter().any(|it| it.alarms.contains(&alarm.event))),
+                "{name}"
+            );
+            assert!(
+                found.iter().all(|it| it
+                    .causes
+                    .iter()
+                    .chain(&it.next)
+                    .any(|text| text.contains("steadfast "))),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_healthy_cluster_is_ok_even_before_its_alarms_are_raised() {
+        for (name, mut sample) in load_incidents() {
+            sample.alarms.clear();
+            assert_eq!(paint(&status(&sample, None), false).starts_with("OK:"), name == "healthy", "{name}");
+        }
+    }
+
+    #[test]
+    fn each_broken_standby_appears_once() {
+        let sample = &load_incidents()["broken_standbys"];
+        let text = paint(&status(sample, None), false);
+        assert!(text.starts_with("WARNING: 7 problems"), "{text}");
+        for group in &sample.groups {
+            assert_eq!(
+                text.lines().filter(|line| line.contains(&format!("/opt/{}/", group.name))).count(),
+                1,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn outage_comes_before_a_flood_of_other_alarms() {
+        let mut sample = load_incidents().remove("failed_everywhere").unwrap();
+        let unknown =
+            |n: u32| api::Alarm { event: 99_999, node: "n1".to_owned(), text: format!("\u{1b}[2J{n}") };
+        sample.alarms.splice(0..0, (0..1_000).map(unknown));
+        let text = paint(&status(&sample, None), false);
+        assert!(text.starts_with("OUTAGE: over 50 problems; web is affected\n\n1.  web is down"), "{text}");
+        assert!(text.contains("status --json") && !text.contains('\u{1b}'), "{text}");
     }
 
     #[test]
@@ -187,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn alarms_wrap_and_suggest_explain() {
+    fn alarms_wrap_and_suggest_a_command() {
         check_status("alarms", &samples::alarms());
     }
 

@@ -78,7 +78,7 @@ fn defect_on_the_standby_raises_an_alarm_with_the_programs_error_until_it_is_rep
     let [n1, n2, _] = add_witness(&cluster);
     start_app(&cluster);
     n1.until("a drill", |status| has_evidence(status, ProtectionState::Protected, EvidenceBasis::Drill));
-    assert!(n1.ok("status").contains("evidence on n2: drill passed"));
+    assert!(n1.ok("status").contains("protected by n2, drill passed"));
     let metrics = n1.try_get(api::endpoints::METRICS.path).unwrap();
     assert!(metrics.contains(r#"group="web",node="n2",basis="drill"} 1"#), "{metrics}");
 

@@ -199,5 +199,5 @@ fn forecast_assumes_that_a_power_cut_disables_the_fence_device() {
         "{status}"
     );
     write_device_files(&cluster, |node| format!("plug={node}\nindependent_power=true"));
-    eventually("the group to be protected", || n1.ok("status").contains("web is protected"));
+    eventually("the group to be protected", || n1.ok("status").contains("protected by n"));
 }

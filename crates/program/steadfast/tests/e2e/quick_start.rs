@@ -102,7 +102,7 @@ fn quick_start_database_survives_an_upgrade_and_a_node_loss() {
     n1.ok("cluster upgrade");
     assert_ne!(daemon(), before);
     eventually("n2 is primary again", || n1.run("group move db --to n2").code == Some(0));
-    eventually("n1 is in sync", || n1.run("status").stdout.contains("db and db-address are protected"));
+    eventually("n1 is in sync", || n1.run("status").stdout.matches("protected by n").count() == 2);
 
     n2.host().kill().unwrap();
     assert!(run_blocks(&cluster, after_the_loss).ends_with("hello\n"));
@@ -138,7 +138,7 @@ fn readme_pair_serves_after_the_loss_of_the_voter() {
     run_blocks(&cluster, installation.split_once("HAProxy at").unwrap().0);
     let is_served = || shell(client, "curl -sf -m 1 http://10.99.0.100/").code == Some(0);
     assert!(is_served());
-    eventually("web is protected", || n1.run("status").stdout.contains("web is protected"));
+    eventually("web is protected", || n1.run("status").stdout.contains("protected by n"));
     n1.host().kill().unwrap();
     eventually("n2 serves the published site", is_served);
 }

@@ -12,7 +12,7 @@ use crate::cluster::CommandError;
 use crate::condition::{Condition, Direction, Edit, Partition, Process, Scope};
 use crate::configuration::Configuration;
 use crate::consumers::Consumers;
-use crate::error::Error;
+use crate::error::{Context as _, Error};
 use crate::oracle::writes::may_erase;
 use crate::schedule::{Action, Role, Step};
 use crate::topology::{HostId, MEMBERS};
@@ -116,6 +116,7 @@ impl Run<'_> {
     }
 
     fn perform_on(&mut self, host: HostId, step: &Step, announce: impl Fn(String)) -> Result<(), Error> {
+        let was_undisturbed = self.is_undisturbed();
         match step.action {
             Action::KillService | Action::MoveGroup(_) => self.episode.service_stopped = true,
             Action::TestForecast(_) => {}
@@ -124,7 +125,10 @@ impl Run<'_> {
         match step.action {
             Action::PressMemory(_) => {
                 announce(format!("put the memory of {host} under pressure"));
-                self.report(self.cluster.shell(host, crate::storage::PRESS_MEMORY));
+                match self.cluster.shell(host, crate::storage::PRESS_MEMORY) {
+                    Err(error) if was_undisturbed => return Err(error).context("cause memory pressure"),
+                    result => self.report(result),
+                }
             }
             Action::TestForecast(_) => self.test_forecast(step.number, host)?,
             Action::KillService => {

@@ -92,7 +92,7 @@ pub(super) async fn start(host: &Host, installation: &Installation) -> Result<()
 
 /// Cuts the owner's power once the forecast promises a takeover, and returns the time until the successor's check.
 async fn lose(owner: &Host, successor: &Host) -> Result<Duration, BenchError> {
-    let promise = format!("if {} is lost, {} takes over", owner.name(), successor.name());
+    let promise = format!("online *{} *protected by {}", owner.name(), successor.name());
     wait_until(successor, &format!("steadfast status | grep -q '{promise}'")).await?;
     shell(successor, &format!("rm -f {CHECK_TIME_FILE}"))?;
     tokio::time::sleep(QUIET_PERIOD).await;

@@ -66,7 +66,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     first.apply(&configuration(&[("data", "")]))?.checked()?;
     let mut own = Vec::new();
     for _ in 0..rounds {
-        wait_until(&hosts[0], "steadfast status | grep -q '^data is protected'").await?;
+        wait_until(&hosts[0], "steadfast status | grep -q '^OK: .* protected'").await?;
         own.push(lose_owner(hosts).await?.1);
     }
     let theirs = Sample::from(measure_pacemaker(hosts, rounds).await?).median();
