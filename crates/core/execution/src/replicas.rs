@@ -273,7 +273,7 @@ impl<'a> ReplicatedGroup<'a> {
             Veto::NotReady(ReplicationState::Rewinding) => format!("{node} is being rewound"),
             Veto::NotReady(ReplicationState::Idle) => risky("has outdated or restored data".to_owned()),
             Veto::NotReady(ReplicationState::Blocked) => format!("the instance on {node} cannot run"),
-            Veto::NotReady(_) => format!("the instance on {node} is starting"),
+            Veto::NotReady(_) => format!("the instance on {node} is starting or has not reported yet"),
             Veto::Record(RecordError::OtherIdentity) => risky("holds another database".to_owned()),
             Veto::Record(RecordError::RolledBack) => risky("has older data than it had before".to_owned()),
             Veto::Record(RecordError::Distrusted) => {
@@ -281,7 +281,10 @@ impl<'a> ReplicatedGroup<'a> {
             }
             Veto::Record(_) => self.describe_stale_replica(node, &command, has_primary),
             Veto::AwaitsComparison(other) => {
-                format!("{node} must be compared with {}, which is starting", self.display_name(*other))
+                format!(
+                    "{node} must be compared with {}, which has not reported its position yet",
+                    self.display_name(*other)
+                )
             }
             Veto::FollowsSource => format!(
                 "{node} follows the outside primary until `steadfast group promote {} --on {node}`",

@@ -105,6 +105,21 @@ impl Storage {
         }
     }
 
+    /// Whether the data is that of one moment, and not a mixture from an interrupted synchronization. DRBD must be down.
+    pub async fn is_consistent(&self) -> io::Result<bool> {
+        let (metadata, layout) = match &self.backing {
+            Backing::Directory(path) => (files::part_path(path, &self.name, "metadata"), "flex-external"),
+            Backing::VolumeGroup(group) => {
+                (logical_volumes::part_path(group, &self.name, "metadata"), "flex-external")
+            }
+            Backing::Device(path) => (path.clone(), "internal"),
+        };
+        let state =
+            crate::run_program("drbdmeta", &[&"--force", &"-", &"v08", &metadata, &layout, &"dstate"])
+                .await?;
+        Ok(["UpToDate", "Consistent", "Outdated"].iter().any(|word| state.starts_with(word)))
+    }
+
     /// The file or device with the file system.
     pub fn data_path(&self) -> PathBuf {
         match &self.backing {

@@ -31,9 +31,8 @@ pub(crate) enum Command {
         /// Copy this one of `other_directories` instead of the mount point
         #[arg(long, value_name = "PATH")]
         directory: Option<AbsolutePath>,
-        /// Copy the replica although it may lack acknowledged writes
-        #[arg(long)]
-        allow_stale: bool,
+        #[command(flatten)]
+        consent: ExportConsent,
         #[command(flatten)]
         format: Format,
     },
@@ -49,6 +48,17 @@ pub(crate) enum Command {
     },
 }
 
+/// The defects of a replica that an export accepts.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ExportConsent {
+    /// Copy the replica although it may lack acknowledged writes
+    #[arg(long)]
+    allow_stale: bool,
+    /// Copy the replica although its synchronization has not finished, so that its files may be corrupt
+    #[arg(long)]
+    allow_incomplete: bool,
+}
+
 pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<Exit, CliError> {
     if !context.is_local() || !rustix::process::geteuid().is_root() {
         return Err(CliError::new("`steadfast volume` works on the files of this machine")
@@ -56,9 +66,8 @@ pub(crate) async fn run(command: Command, context: &mut Context<'_>) -> Result<E
     }
     match command {
         Command::List(format) => print_replicas(format, context).await?,
-        Command::Export { name, target, directory, allow_stale, format } => {
-            export_replica(&name, directory.as_ref().map(AbsolutePath::as_path), &target, allow_stale)
-                .await?;
+        Command::Export { name, target, directory, consent, format } => {
+            export_replica(&name, directory.as_ref().map(AbsolutePath::as_path), &target, &consent).await?;
             context.out.message(&format!("copied volume {name} to {}", target.display()));
             format.print_if_json(
                 &serde_json::json!({ "name": name, "exported_to": target.to_string_lossy() }),
@@ -136,17 +145,33 @@ async fn export_replica(
     name: &VolumeName,
     directory: Option<&Path>,
     target: &Path,
-    allows_stale: bool,
+    consent: &ExportConsent,
 ) -> Result<(), CliError> {
     let failure = || CliError::new(format!("cannot export volume {name} to {}", target.display()));
     let to_error = |error: io::Error| failure().because(error);
     let (volume, storage, _lock) = open_unused(name, failure).await?;
     let state = volume.read_state().await.map_err(to_error)?.unwrap_or(ReplicaState::BLANK);
-    if state.standing != Standing::Current && !allows_stale {
-        let reason = format!("this replica is {}, and may lack acknowledged writes", state.standing_name());
-        return Err(failure()
-            .because(reason)
-            .next("run the command on the other node, or add --allow-stale"));
+    if state.standing != Standing::Current && !consent.allow_incomplete {
+        let refuse = |defect: &str, option: &str| {
+            Err(failure()
+                .because(format!("this replica {defect}"))
+                .next(format!("run the command on the other node, or add {option}")))
+        };
+        match storage
+            .is_consistent()
+            .await
+            .map(|is_consistent| is_consistent && state.standing != Standing::Creating)
+        {
+            Ok(true) if consent.allow_stale => {}
+            Ok(true) => {
+                return refuse(
+                    &format!("is {}, and may lack acknowledged writes", state.standing_name()),
+                    "--allow-stale",
+                );
+            }
+            Ok(false) => return refuse("is incomplete, so its files may be corrupt", "--allow-incomplete"),
+            Err(error) => return refuse(&format!("may be incomplete: {error}"), "--allow-incomplete"),
+        }
     }
     if fs::exists(target).map_err(to_error)? {
         return Err(failure().because("it exists").next("rename it, or choose another directory"));

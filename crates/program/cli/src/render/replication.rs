@@ -105,6 +105,8 @@ mod tests {
         sample.groups[0].primaries = Some(Vec::new());
         let text =
             super::summary(&sample.groups, Some(80)) + "\n" + &groups::show(&sample.groups[0], Some(80));
+        sample.quorum.has = false;
+        assert!(!status::status(&sample, None).contains("in sync"), "the set may be outdated");
         check_screen("group_without_primary.txt", &text);
     }
 

@@ -21,9 +21,8 @@ pub(crate) fn status(status: &Status, width: Option<u16>) -> String {
     if !status.knows_cluster() {
         blocks.push(format!("{}\n", tone(UNKNOWN_CLUSTER, Tone::Bad)));
     } else if status.cluster.is_some() {
-        let has_alarm_with = |text: &str| status.alarms.iter().any(|alarm| alarm.text.contains(text));
         blocks.push(group_table::render(&status.groups, &problems, width));
-        blocks.push(group_table::notes(&status.groups, has_alarm_with, width));
+        blocks.push(group_table::notes(status, width));
     }
     if !status.nodes.is_empty() {
         blocks.push(nodes::list(&status.nodes, Some(&status.node), width));
@@ -96,7 +95,11 @@ fn quorum(quorum: &Quorum) -> String {
         [] => String::new(),
         missing => sanitize(&format!("; missing: {}", missing.join(", "))),
     };
-    format!("{word}: {} of {} votes present, {} needed{missing}", quorum.present, quorum.votes, quorum.needed)
+    let obstacle = if !quorum.has && quorum.present >= quorum.needed.max(1) { ", but no leader" } else { "" };
+    format!(
+        "{word}: {} of {} votes present, {} needed{obstacle}{missing}",
+        quorum.present, quorum.votes, quorum.needed
+    )
 }
 
 /// Warns if the cluster cannot lose a voter.

@@ -131,3 +131,9 @@ fn move_service(to: Node<'_>) {
     to.ok(&format!("group move app --to {}", to.name()));
     wait_until_green(to);
 }
+
+fn wait_until_grown(owner: Node<'_>, mebibytes: u32) {
+    wait_for_status(owner, "the file system has grown", |_| {
+        owner.sh("df -m --output=size /srv/data | tail -1").trim().parse::<u32>().unwrap() > mebibytes * 3 / 4
+    });
+}

@@ -4,7 +4,7 @@ use super::problems::{PROBLEMS_MAX, Problem};
 use crate::paint::{Tone, sanitize, tone};
 use crate::render::{groups, or_dash, protection, replication, wrap};
 use crate::table::table;
-use api::{GroupState, GroupStatus, Protection, ProtectionState, ReplicaState, ReplicaStatus};
+use api::{GroupState, GroupStatus, Protection, ProtectionState, ReplicaState, ReplicaStatus, Status};
 use std::collections::BTreeMap;
 
 /// Renders the table. A row refers to the group's problems, and does not repeat them.
@@ -39,11 +39,9 @@ fn summarize_forecast(forecast: &Protection) -> String {
 }
 
 /// Renders what is no problem, but should be known. It is empty for healthy groups.
-pub(super) fn notes(
-    all: &[GroupStatus],
-    has_alarm_with: impl Fn(&str) -> bool,
-    width: Option<u16>,
-) -> String {
+pub(super) fn notes(status: &Status, width: Option<u16>) -> String {
+    let all = &status.groups;
+    let has_alarm_with = |text: &str| status.alarms.iter().any(|alarm| alarm.text.contains(text));
     let forecasts = || all.iter().filter_map(|group| Some((group, group.current_forecast()?)));
     // The forecast of a group that runs without quorum states the risk of two owners.
     let limited = forecasts().filter(|(group, forecast)| match forecast.state {
@@ -64,7 +62,9 @@ pub(super) fn notes(
             format!("{}\n", wrap(&line, width, 2))
         },
     );
-    let lagging = all.iter().filter(|group| !group.replication.iter().flatten().all(is_current));
+    // Without quorum, the in-sync set may be outdated, and would show a stale replica as current.
+    let lagging =
+        all.iter().filter(|group| status.quorum.has && !group.replication.iter().flatten().all(is_current));
     let parts = [
         replication::summary(lagging, width),
         protection::summary(limited.map(|(group, forecast)| (group.name.as_str(), forecast)), width),

@@ -16,11 +16,12 @@ use std::collections::BTreeMap;
 pub(super) const PROBLEMS_MAX: usize = 50;
 
 /// The alarms that mean that a group does not serve its clients.
-const OUTAGE_EVENTS: [u32; 4] = [
+const OUTAGE_EVENTS: [u32; 5] = [
     events::GroupDown::ENTRY.id,
     events::GroupFailed::ENTRY.id,
     events::TakeoverNotSafe::ENTRY.id,
     events::OldNodeUnconfirmed::ENTRY.id,
+    events::GroupBlockedWithoutQuorum::ENTRY.id,
 ];
 
 /// The worst comes first.
@@ -42,7 +43,7 @@ pub(super) enum Severity {
 #[derive(Debug)]
 pub(super) struct Problem<'s> {
     pub(super) severity: Severity,
-    /// What is wrong, such as `web is degraded`.
+    /// A short statement, such as `web is degraded`.
     pub(super) title: String,
     pub(super) causes: Vec<String>,
     /// `None` if a cause has the command.

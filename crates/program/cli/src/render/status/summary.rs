@@ -4,6 +4,7 @@ use super::problems::{PROBLEMS_MAX, Problem, Severity};
 use crate::paint::{Tone, sanitize, tone};
 use crate::render::{protection::subject, wrap};
 use api::{GroupState, GroupStatus, Phase, ProtectionState, Status};
+use std::collections::BTreeSet;
 
 /// A cause of at least this many bytes is replaced with a reference when it occurs again.
 const REFERENCE_BYTES_MIN: usize = 60;
@@ -12,7 +13,10 @@ const REFERENCE_BYTES_MIN: usize = 60;
 pub(super) fn first_line(status: &Status, problems: &[Problem<'_>]) -> String {
     let Some(worst) = problems.first() else {
         if status.membership.phase == Phase::Witness {
-            return format!("{} a witness knows only its own state; query a node for the groups", tone("NOTE:", Tone::Warning));
+            return format!(
+                "{} a witness knows only its own state; query a node for the groups",
+                tone("NOTE:", Tone::Warning)
+            );
         }
         if !status.knows_cluster() {
             return format!("{} the cluster database is not open", tone("CRITICAL:", Tone::Bad));
@@ -31,7 +35,15 @@ pub(super) fn first_line(status: &Status, problems: &[Problem<'_>]) -> String {
         _ => format!("over {PROBLEMS_MAX} problems"),
     };
     let outages = problems.iter().filter(|problem| problem.severity == Severity::Outage);
-    let down: Vec<&str> = outages.flat_map(|problem| problem.groups.iter().copied()).collect();
+    // The groups that depend on one that is down wait without an alarm at first.
+    let waiting = status
+        .groups
+        .iter()
+        .filter(|group| group.state == GroupState::Pending)
+        .map(|group| group.name.as_str());
+    let down: BTreeSet<&str> =
+        outages.flat_map(|problem| problem.groups.iter().copied()).chain(waiting).collect();
+    let down = Vec::from_iter(down);
     let (word, emphasis, detail) = match worst.severity {
         Severity::Excluded => ("CRITICAL:", Tone::Bad, Some(sanitize(&worst.title))),
         Severity::Outage => {
@@ -102,10 +114,18 @@ pub(super) fn list(problems: &[Problem<'_>], width: Option<u16>) -> String {
             tone(&sanitize(&problem.title), emphasis),
             causes.next().unwrap_or_default()
         );
-        text += &format!("{:indent$}{}\n", format!("{}.", index + 1), wrap_around_commands(&first, width, indent));
+        text += &format!(
+            "{:indent$}{}\n",
+            format!("{}.", index + 1),
+            wrap_around_commands(&first, width, indent)
+        );
         let next =
             problem.next.iter().map(|next| format!("{} {}", tone("next:", Tone::Strong), sanitize(next)));
-        text.extend(causes.chain(next).map(|line| format!("{:indent$}{}\n", "", wrap_around_commands(&line, width, indent))));
+        text.extend(
+            causes
+                .chain(next)
+                .map(|line| format!("{:indent$}{}\n", "", wrap_around_commands(&line, width, indent))),
+        );
     }
     if !hidden.is_empty() {
         text += "`steadfast status --json` has the rest\n";

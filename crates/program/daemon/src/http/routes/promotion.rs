@@ -40,7 +40,8 @@ pub async fn promote(
     let replicas = replicas.unwrap_or_default();
     let is_tracked =
         node.state()?.spec.group(&group).is_some_and(|spec| spec.replicated_resource().is_some());
-    let target = find_promotable(&group, on, is_tracked.then_some(&replicas))?;
+    let target = find_promotable(&group, on, is_tracked.then_some(&replicas))
+        .map_err(|refusal| if quorum.has { refusal } else { node.no_quorum(&quorum, false) })?;
     let inputs = super::plan::leader_inputs(&api).await?;
     let revision = inputs.revision;
     check_placement(inputs, &group, &request)?;

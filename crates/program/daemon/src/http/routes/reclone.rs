@@ -23,7 +23,7 @@ pub(super) async fn reclone_replica(
 ) -> ApiResult<Changed> {
     let node = &api.node;
     let (group, quorum, state) = (replicated_group(node, &name)?, node.quorum(), node.state()?);
-    if !quorum.is_reachable() {
+    if !quorum.has {
         return Err(node.no_quorum(&quorum, false).into());
     } else if state.node_named(&on).is_none() {
         return Err(rejected(&Rejection::UnknownNode { name: on.to_string() }).into());

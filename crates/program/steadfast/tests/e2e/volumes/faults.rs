@@ -170,3 +170,26 @@ fn volume_withstands_fstrim_and_an_unmount_and_shows_suspended_writes() {
     read_acknowledged(n2);
     assert_records(n2, &acknowledged);
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn volume_grows_without_its_standby_whose_incomplete_replica_is_not_exported() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = form_pair(&cluster);
+    filter_replication(n1, "add");
+    n1.sh("mkdir /srv/data; touch /srv/data/records");
+    n1.apply(CONFIGURATION).ok();
+    wait_until_serving(n1);
+    n2.ok("node drain n2");
+    n2.run("volume export srv-data /root/copy --allow-stale")
+        .refused(&["is incomplete", "--allow-incomplete"]);
+
+    n1.apply(&CONFIGURATION.replace("32MiB", "64MiB")).ok();
+    wait_until_grown(n1, 64);
+    filter_replication(n1, "del");
+    n1.ok("node resume n2");
+    wait_until_green(n1);
+    let acknowledged = read_acknowledged(n1);
+    move_service(n2);
+    assert_records(n2, &acknowledged);
+}

@@ -9,9 +9,7 @@ const DESCRIBE_FILES: &str =
     "getfacl -np . kept kept/* | grep -v '^# file'; stat -c '%h %Y' kept/a; cat kept/a";
 
 fn wait_for_size(owner: Node<'_>, mebibytes: u32) {
-    wait_for_status(owner, "the file system has grown", |_| {
-        owner.sh("df -m --output=size /srv/data | tail -1").trim().parse::<u32>().unwrap() > mebibytes * 3 / 4
-    });
+    wait_until_grown(owner, mebibytes);
     wait_until_green(owner);
 }
 

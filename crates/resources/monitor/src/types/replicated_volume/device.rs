@@ -170,10 +170,13 @@ impl Device {
     /// Without a connection, the peer is assumed to have room. It grows its storage before it connects.
     ///
     /// The new space of files is zero on both nodes. Other storage is synchronized, and cannot fail over meanwhile.
-    pub(super) async fn resize(&self, settings: &VolumeSettings) -> io::Result<()> {
+    pub(super) async fn resize(&self, settings: &VolumeSettings, status: &Status) -> io::Result<()> {
         let (size, own) = (size_option(settings.size_bytes), self.volume.read_backing().await?);
         let mut options = vec![size.as_str(), "--assume-peer-has-space"];
-        if matches!((&settings.backing, own), (Backing::Directory(_), Some(Backing::Directory(_)))) {
+        // DRBD refuses the option unless it has agreed on a protocol with the peer.
+        if status.is_connected()
+            && matches!((&settings.backing, own), (Backing::Directory(_), Some(Backing::Directory(_))))
+        {
             options.push("--assume-clean");
         }
         self.run_command("resize", &options).await

@@ -143,7 +143,8 @@ impl Upkeep {
         }
         let group = self.context.configured_group(&self.replica.id.group);
         let remedy = format!(
-            "; `steadfast group reclone {group} --on {}` replaces this replica",
+            "; if this lasts, `steadfast group reclone {group} --on {}` deletes this replica, with any writes that only it has, \
+             and copies the primary",
             self.context.place.node
         );
         let has_data = self.replica.device.volume.read_state().await?.is_some();

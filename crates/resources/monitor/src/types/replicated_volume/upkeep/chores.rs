@@ -105,7 +105,7 @@ impl Chores {
         if found.status.size_kib < settings.size_bytes >> 10 {
             if self.resized_at.is_none_or(|at| at.elapsed() >= RESIZE_RETRY_DELAY) {
                 self.resized_at = Some(Instant::now());
-                device.resize(settings).await?;
+                device.resize(settings, &found.status).await?;
                 replica.record.request_poll();
             }
         } else if settings.verify_interval.is_some_and(is_due)
