@@ -205,7 +205,7 @@ fn held_primary_error(view: &View, name: &GroupName, why: &str) -> CliError {
         ),
         false => (
             format!("the switchover of group {name} was undone"),
-            format!("release the device; a drain then continues, or run: steadfast group move {name}"),
+            "release the device; a drain then continues, and a move must be repeated".to_owned(),
         ),
     };
     CliError::new(text).because(crate::paint::sanitize(why)).next(next)

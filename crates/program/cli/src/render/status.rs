@@ -189,6 +189,23 @@ mod tests {
     }
 
     #[test]
+    fn missing_primary_is_one_outage_although_its_alarm_says_degraded() {
+        let mut sample = load_incidents().remove("healthy").unwrap();
+        let replicas =
+            serde_json::json!([{"node": "n1", "role": "replica", "state": "idle", "in_sync": false}]);
+        let group = &mut sample.groups[0];
+        (group.degraded, group.primaries) = (Some("no instance is promoted".to_owned()), Some(Vec::new()));
+        group.replication = serde_json::from_value(replicas).unwrap();
+        let text = "group web is degraded: no instance is promoted".to_owned();
+        sample.alarms.push(api::Alarm {
+            event: events::GroupDegraded::ENTRY.id,
+            node: "n1".to_owned(),
+            text,
+        });
+        assert!(paint(&status(&sample, None), false).starts_with("OUTAGE: 1 problem; web is affected"));
+    }
+
+    #[test]
     fn each_broken_standby_appears_once() {
         let sample = &load_incidents()["broken_standbys"];
         let text = paint(&status(sample, None), false);

@@ -173,6 +173,9 @@ async fn call_monitor(
         Err(why) => resource_api::Outcome::failed(resource_api::Failure::Generic, why.clone()),
     };
     tracing::debug!(%id, %verb, %outcome, "monitor call finished");
+    if super::replication::is_refused_demotion(verb, &outcome) {
+        super::replication::handle_refused_demotion(&running.node, id);
+    }
     running.lock().calls.remove(&call);
     enforcement::deliver_outcome(running, id, &outcome, |runner| {
         runner.on_call_finished(now(), call, &outcome);

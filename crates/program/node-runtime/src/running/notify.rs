@@ -22,8 +22,7 @@ use model::stored::ClusterState;
 use model::{NodeId, NodeName, Revision, TypeName};
 use node_data::clock;
 use planner::State;
-use resource_api::outcome::Role;
-use resource_api::{CallVerdict, Outcome, ResourceId, Verb};
+use resource_api::{Outcome, ResourceId, Verb};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,9 +132,7 @@ pub(super) async fn call_with_notifications(
         arguments.extend(notify_arguments(node, &state, &notice));
     }
     let outcome = running.monitors.call(id, verb, within, arguments).await;
-    if verb == Verb::Demote && outcome.verdict == (CallVerdict::Running { role: Role::Primary }) {
-        super::replication::handle_refused_demotion(node, id);
-    } else if outcome.is_success() {
+    if outcome.is_success() && !super::replication::is_refused_demotion(verb, &outcome) {
         announce_completion(running.clone(), notice);
     }
     outcome

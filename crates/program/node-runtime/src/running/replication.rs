@@ -7,8 +7,9 @@ use model::stored::{
     Actor, ClusterState, Command, GroupChange, NodeIntent, OwnershipRecord, OwnershipStage, ReplicaRequest,
 };
 use model::{GroupName, NodeId, Secret};
-use resource_api::ResourceId;
+use resource_api::outcome::Role;
 use resource_api::replication::{Peer, ReplicationMessage, ReplicationView};
+use resource_api::{CallVerdict, Outcome, ResourceId, Verb};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -101,20 +102,35 @@ pub(super) fn handle_message(running: &Arc<LocalResources>, id: &ResourceId, mes
     }
 }
 
+/// Whether a call was a demotion after which the instance is still the primary.
+pub(super) fn is_refused_demotion(verb: Verb, outcome: &Outcome) -> bool {
+    verb == Verb::Demote && outcome.verdict == (CallVerdict::Running { role: Role::Primary })
+}
+
 /// Cancels a requested move, which would otherwise interrupt the service whenever the obstacle disappears.
 pub(super) fn handle_refused_demotion(node: &Arc<LocalMember>, id: &ResourceId) {
     let Ok(state) = node.state() else { return };
     let group = state.runtime_names.configured_group(&id.group).clone();
-    let target = state.groups.get(&group).and_then(|known| known.move_target);
-    if target.is_none() || target == node.id() {
-        return;
+    let is_leaving = |name: &GroupName| {
+        state
+            .groups
+            .get(name)
+            .and_then(|known| known.move_target)
+            .is_some_and(|target| Some(target) != node.id())
+    };
+    // The move of a service with a volume is requested for both of its groups.
+    let names = state.spec.groups.iter().map(|spec| &spec.name).filter(|name| is_leaving(name));
+    for name in names.filter(|name| {
+        **name == group || state.spec.volume_replicas_of(name).is_some_and(|it| it.name == group)
+    }) {
+        let (node, command) =
+            (node.clone(), Command::SetGroup { group: name.clone(), change: GroupChange::Move(None) });
+        scheduling::spawn(async move {
+            if let Err(error) = node.write(Actor::Node(node.name().clone()), command).await {
+                tracing::warn!(%error, "could not cancel the move");
+            }
+        });
     }
-    let (node, command) = (node.clone(), Command::SetGroup { group, change: GroupChange::Move(None) });
-    scheduling::spawn(async move {
-        if let Err(error) = node.write(Actor::Node(node.name().clone()), command).await {
-            tracing::warn!(%error, "could not cancel the move");
-        }
-    });
 }
 
 /// The instance repeats a request that has no effect, so a failure needs no handling.

@@ -5,11 +5,12 @@
 //! * [`replica`] is the resource in the derived group: its start, promotion, demotion and stop.
 //! * [`upkeep`] runs beside it, and sets up, connects, repairs, grows and verifies the replica.
 //! * [`observation`] reads the state on which both decide, and [`report`] describes it to the daemon.
-//! * [`device`] has the commands for DRBD, and [`link`] the endpoints of its connection.
+//! * [`device`] has the commands for DRBD, [`link`] the endpoints of its connection, and [`link_pause`] its backoff.
 
 mod cover;
 mod device;
 mod link;
+mod link_pause;
 mod mount;
 mod observation;
 mod replica;

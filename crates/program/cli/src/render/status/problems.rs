@@ -161,7 +161,7 @@ fn group_problems(status: &Status) -> Vec<Problem<'_>> {
         status.alarms.iter().filter(|it| OUTAGE_EVENTS.contains(&it.event)).take(PROBLEMS_MAX).collect();
     let (mut problems, mut positions) = (Vec::<Problem<'_>>::new(), BTreeMap::new());
     for group in &status.groups {
-        for mut found in health_problem(group, &outages).into_iter().chain(protection_problems(group)) {
+        for mut found in health_problems(group, &outages).into_iter().chain(protection_problems(group)) {
             let position =
                 *positions.entry((found.title.clone(), found.causes.clone())).or_insert(problems.len());
             match problems.get_mut(position) {
@@ -181,29 +181,36 @@ fn group_problems(status: &Status) -> Vec<Problem<'_>> {
 }
 
 /// The title lacks its subject. Only an alarm among `outages` shows that a stopped group should be running.
-fn health_problem<'s>(group: &'s GroupStatus, outages: &[&Alarm]) -> Option<Problem<'s>> {
-    let (explain, down) = (format!("explain {}", group.name), Some(events::GroupDown::ENTRY.id));
+fn outage_problem<'s>(group: &'s GroupStatus, outages: &[&Alarm]) -> Option<Problem<'s>> {
     if group.state.is_failed_or_partial() {
         return Some(failure_problem(group));
     }
-    let cause = group.degraded.as_ref().unwrap_or(&group.reason);
-    let outage =
-        Problem::new(Severity::Outage, "down", cause, &explain).restated_by(down, None, cause).restated_by(
+    let has_no_primary = group.state == GroupState::Online && lacks_primary(group);
+    let cause = group.degraded.as_ref().filter(|_| has_no_primary).unwrap_or(&group.reason);
+    let outage = Problem::new(Severity::Outage, "down", cause, &format!("explain {}", group.name))
+        .restated_by(Some(events::GroupDown::ENTRY.id), None, cause)
+        .restated_by(Some(events::GroupDegraded::ENTRY.id), None, cause)
+        .restated_by(
             Some(events::TakeoverNotSafe::ENTRY.id),
             None,
             &format!("group {} stays down", group.name),
         );
     let has_alarm = outages.iter().any(|alarm| outage.restatements.iter().any(|it| it.matches(alarm)));
-    let is_down = match (group.state, &group.degraded) {
-        (GroupState::Online, None) => lacks_primary(group),
-        (GroupState::Online, Some(_)) => lacks_primary(group) || has_alarm,
-        _ => has_alarm,
-    };
-    if is_down {
-        return Some(outage);
-    }
-    let degradation = Problem::new(Severity::Fault, "degraded", group.degraded.as_ref()?, &explain);
-    Some(degradation.restated_by(Some(events::GroupDegraded::ENTRY.id), None, cause))
+    (has_no_primary || group.state != GroupState::Online && has_alarm).then_some(outage)
+}
+
+/// The outage of a group, and its degradation unless that is the cause of the outage.
+fn health_problems<'s>(group: &'s GroupStatus, outages: &[&Alarm]) -> Vec<Problem<'s>> {
+    let outage = outage_problem(group, outages);
+    let cause = group.degraded.as_ref().filter(|cause| outage.iter().all(|it| !it.causes.contains(cause)));
+    let degradation = cause.map(|cause| {
+        Problem::new(Severity::Fault, "degraded", cause, &format!("explain {}", group.name)).restated_by(
+            Some(events::GroupDegraded::ENTRY.id),
+            None,
+            cause,
+        )
+    });
+    outage.into_iter().chain(degradation).collect()
 }
 
 fn failure_problem(group: &GroupStatus) -> Problem<'_> {

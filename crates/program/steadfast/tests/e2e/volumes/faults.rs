@@ -1,5 +1,7 @@
 //! Takeovers and repairs after the loss of a node, the link or a disk.
 
+// needs-packages-full: iptables
+
 use super::*;
 
 /// Adds or deletes the rules that drop DRBD's packets. The cluster's own traffic passes.
@@ -107,6 +109,10 @@ fn volume_heals_after_a_lost_link_a_failed_disk_and_a_deleted_file_and_reports_d
     n1.sh(&format!("systemd-run --unit holder sh -c \"exec sleep 1000 3</dev/drbd{MINOR}\""));
     n1.run("group move app --to n2").refused(&["(sleep) has /dev/drbd"]);
     wait_until_serving(n1);
+    n1.sh("systemctl stop holder");
+    wait_until_green(n1);
+    assert_eq!(n1.run("plan").code, Some(0), "the cancelled move must not be planned again");
+    assert!(is_serving(&n1.status(), n1));
 }
 
 #[test]
@@ -192,4 +198,24 @@ fn volume_grows_without_its_standby_whose_incomplete_replica_is_not_exported() {
     let acknowledged = read_acknowledged(n1);
     move_service(n2);
     assert_records(n2, &acknowledged);
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn volume_continues_alone_while_the_link_drops_large_packets() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = start_pair(&cluster);
+    let rule = "INPUT -p tcp -m multiport --ports 7800:7999 -m length --length 1000:65535 -j DROP";
+    let writer = n1.sh("pgrep -of 'cd /srv/data; whil[e]'");
+    n2.sh(&format!("iptables -A {rule}"));
+    for pause in ["30", "1 min"] {
+        wait_for_alarm(n1, &format!("replication is paused for {pause}"));
+        read_acknowledged(n1);
+        assert_eq!(members(&n1.status()), ["n1"]);
+    }
+    n2.sh(&format!("iptables -D {rule}"));
+    wait_until_green(n1);
+    assert_eq!(n1.sh("pgrep -of 'cd /srv/data; whil[e]'"), writer);
+    move_service(n2);
+    assert_records(n2, &n1.sh("cat /run/acknowledged"));
 }

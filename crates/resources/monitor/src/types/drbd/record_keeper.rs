@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The longest time between two polls. DRBD's events and the daemon's calls cause further ones.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -47,6 +47,7 @@ pub(in crate::types) struct RecordKeeper {
     poll_now: Notify,
     /// Notified by each poll that finds the resource up.
     found_up: Notify,
+    timed_out_at: Mutex<Option<Instant>>,
 }
 
 /// Clears a flag when a call ends or is cancelled.
@@ -73,8 +74,19 @@ impl RecordKeeper {
         permit: Option<PathBuf>,
     ) -> Self {
         let settings = Mutex::new(Arc::new(Err("they have not been read yet".to_owned())));
-        let (is_promoting, has_open_request, poll_now, found_up) = Default::default();
-        Self { id, context, utilities, permit, settings, is_promoting, has_open_request, poll_now, found_up }
+        let (is_promoting, has_open_request, poll_now, found_up, timed_out_at) = Default::default();
+        Self {
+            id,
+            context,
+            utilities,
+            permit,
+            settings,
+            is_promoting,
+            has_open_request,
+            poll_now,
+            found_up,
+            timed_out_at,
+        }
     }
 
     /// Follows DRBD's events and serves its handlers, until the future is dropped.
@@ -99,11 +111,24 @@ impl RecordKeeper {
     async fn follow_events(&self) {
         loop {
             self.found_up.notified().await;
-            if let Err(error) = self.utilities.follow_events(|| self.poll_now.notify_one()).await {
+            if let Err(error) = self.utilities.follow_events(|line| self.note_event(line)).await {
                 tracing::warn!(id = %self.id, %error, "cannot follow DRBD's events");
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    fn note_event(&self, line: &str) {
+        // The state lasts too briefly for a poll to see it.
+        if line.split(' ').any(|word| word == "connection:Timeout") {
+            *self.timed_out_at.lock() = Some(Instant::now());
+        }
+        self.poll_now.notify_one();
+    }
+
+    /// The latest time at which DRBD dropped a peer that responded, but did not complete a request.
+    pub(in crate::types) fn timed_out_at(&self) -> Option<Instant> {
+        *self.timed_out_at.lock()
     }
 
     pub(in crate::types) fn open_channel(&self) -> RecordChannel {

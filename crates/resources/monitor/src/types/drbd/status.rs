@@ -45,6 +45,8 @@ pub(in crate::types) struct Connection {
     pub(in crate::types) is_standalone: bool,
     pub(in crate::types) is_primary: bool,
     pub(in crate::types) out_of_sync_kib: u64,
+    /// The KiB that the last volume has sent and received, if the peer has requests to answer.
+    pub(in crate::types) progress_while_waiting: Option<u64>,
     /// The replication state and the peer's disk, for each volume.
     volumes: Vec<(String, Disk)>,
 }
@@ -122,6 +124,8 @@ impl Status {
                     connection
                         .volumes
                         .push((field("replication").to_owned(), parse_disk(field("peer-disk"))));
+                    connection.progress_while_waiting =
+                        (number("pending") > 0).then(|| number("sent").wrapping_add(number("received")));
                     connection.out_of_sync_kib =
                         connection.out_of_sync_kib.saturating_add(number("out-of-sync"));
                 }

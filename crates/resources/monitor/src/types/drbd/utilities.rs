@@ -48,8 +48,8 @@ impl Utilities {
         Ok(settings)
     }
 
-    /// Calls `on_change` when DRBD reports a change of the resource. Returns when `drbdsetup` ends.
-    pub(in crate::types) async fn follow_events(&self, on_change: impl Fn()) -> io::Result<()> {
+    /// Calls `on_change` with each line in which DRBD reports a change of the resource. Returns when `drbdsetup` ends.
+    pub(in crate::types) async fn follow_events(&self, on_change: impl Fn(&str)) -> io::Result<()> {
         let program = find_program("drbdsetup", SEARCH_PATH).ok_or(io::ErrorKind::NotFound)?;
         let mut command = tokio::process::Command::new(program);
         command.args(["events2", &self.resource]).env_clear().env("PATH", SEARCH_PATH).kill_on_drop(true);
@@ -57,8 +57,8 @@ impl Utilities {
         // Starting a program blocks for as long as its disk is unresponsive.
         let mut child = scheduling::spawn_blocking(move || command.spawn()).await??;
         let mut lines = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?).lines();
-        while lines.next_line().await?.is_some() {
-            on_change();
+        while let Some(line) = lines.next_line().await? {
+            on_change(&line);
         }
         Ok(())
     }

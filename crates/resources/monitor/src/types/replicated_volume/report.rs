@@ -58,6 +58,8 @@ pub(super) struct Reporter<'a> {
     pub(super) view: &'a ReplicationView,
     pub(super) found: &'a Observation,
     pub(super) link: &'a LinkHistory,
+    /// The length of the pause for which the primary stays disconnected.
+    pub(super) pause: Option<Duration>,
 }
 
 impl Reporter<'_> {
@@ -139,7 +141,7 @@ impl Reporter<'_> {
     }
 
     fn describe_link(&self) -> Option<String> {
-        let Self { replica, group, node, view, found, link } = *self;
+        let Self { replica, group, node, view, found, link, pause } = *self;
         let Some((partner, endpoints)) = find_partner(view).zip(Endpoints::select(view, &replica.settings))
         else {
             return Some(
@@ -147,6 +149,13 @@ impl Reporter<'_> {
             );
         };
         let peer = &partner.name;
+        if let Some(pause) = pause {
+            return Some(format!(
+                "replication is paused for {}, because {peer} did not complete a write in time; check its disk, and the MTU \
+                 of the link",
+                model::HumanDuration(pause)
+            ));
+        }
         if found.status.is_primary {
             return (found.peer()?.has_differing_blocks()).then(|| {
                 format!(
@@ -162,9 +171,12 @@ impl Reporter<'_> {
                 "DRBD refuses to connect to {peer}; if `dmesg` shows a split brain or unrelated data, this replica has writes \
                  that {peer} lacks, and `steadfast group reclone {group} --on {node}` discards them"
             )),
+            false if is_overdue && found.status.local_requests > 0 => {
+                Some("the disk of the volume does not respond; see `dmesg`".to_owned())
+            }
             false if is_overdue => Some(format!(
-                "the replica cannot reach {peer} at {}; unless {peer} is still copying files in, allow that TCP port in both \
-                 directions",
+                "the replica cannot reach {peer} at {}; unless {peer} is still copying files in or has paused replication, \
+                 allow that TCP port in both directions",
                 endpoints.remote
             )),
             false => None,

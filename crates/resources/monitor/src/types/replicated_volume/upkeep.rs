@@ -3,6 +3,7 @@
 mod chores;
 
 use super::link::{Endpoints, derive_secret};
+use super::link_pause::LinkPause;
 use super::observation::Observation;
 use super::replica::LocalReplica;
 use super::report::{LinkHistory, Reporter};
@@ -46,6 +47,7 @@ struct Run {
     attachment: Option<(Instant, String)>,
     settings_read_at: Option<Instant>,
     link: LinkHistory,
+    pause: LinkPause,
     suspended_since: Option<Instant>,
     /// An administrator has asked for a new copy, which waits until the replica has left the in-sync set.
     is_reclone_requested: bool,
@@ -202,7 +204,13 @@ impl Upkeep {
         self.refresh_settings(found).await;
         replica.record.update_record(&mut self.channel, view, status);
         self.run.link.observe(found);
-        let stepped = self.take_step(view, found).await;
+        replica.record.timed_out_at().into_iter().for_each(|at| self.run.pause.note_timeout(at));
+        // A verification has requests, but transfers no data.
+        let peer = found.peer().filter(|peer| status.is_primary && peer.is_connected && !peer.is_verifying());
+        self.run.pause.note_progress(peer.and_then(|peer| peer.progress_while_waiting), Instant::now());
+        let pause = self.run.pause.length_at(Instant::now()).filter(|_| status.is_primary);
+        let wanted = Endpoints::select(view, &replica.settings).filter(|_| pause.is_none());
+        let stepped = self.take_step(view, found, wanted).await;
         let trouble = match stepped {
             Ok(None) => self.run.chores.perform(&replica, view, found).await.err(),
             Ok(Some(_)) => None,
@@ -210,7 +218,8 @@ impl Upkeep {
         };
         let group = self.context.configured_group(&replica.id.group);
         let node = &self.context.place.node;
-        let reporter = Reporter { replica: &replica, group: &group, node, view, found, link: &self.run.link };
+        let reporter =
+            Reporter { replica: &replica, group: &group, node, view, found, link: &self.run.link, pause };
         let report = reporter.create_report(trouble).await?;
         let obstacle = replica.demotion.check_obstacle(status.is_primary, &status.minors).await;
         self.send_report(with_obstacle(report, &replica.device.utilities.resource, obstacle));
@@ -234,9 +243,15 @@ impl Upkeep {
         self.replica.record.set_settings(settings);
     }
 
-    async fn take_step(&mut self, view: &ReplicationView, found: &Observation) -> io::Result<Option<Step>> {
+    /// `wanted` is `None` if the replica should not be connected.
+    async fn take_step(
+        &mut self,
+        view: &ReplicationView,
+        found: &Observation,
+        wanted: Option<Endpoints>,
+    ) -> io::Result<Option<Step>> {
         let replica = self.replica.clone();
-        let (device, wanted) = (&replica.device, Endpoints::select(view, &replica.settings));
+        let device = &replica.device;
         let state =
             found.to_replica(Membership::new(&view.record, view.designated, view.me), wanted.as_ref());
         self.run.suspended_since = self
