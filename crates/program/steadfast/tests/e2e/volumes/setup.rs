@@ -52,7 +52,7 @@ fn volume_takes_existing_files_in_grows_and_gives_them_back() {
         text.replace("32MiB", "96MiB").replace("\"app\"", "\"shop\"").replace("\"data\"", "\"files\"");
     n1.apply(&renamed).ok();
     wait_for_size(n1, 96);
-    assert!(!n1.sh("dmesg").contains("Resync of new storage"), "growth must not make the standby stale");
+    assert!(!n1.sh("dmesg").contains("after online grow"), "growth must not make the standby stale");
     assert_eq!(n1.sh("pgrep -of 'cd /srv/data; whil[e]'"), writer);
     n1.apply(&text).refused(&["cannot shrink"]);
     n1.apply(plain).refused(&["group offline"]);
