@@ -22,6 +22,7 @@ pub mod endpoints;
 pub mod forecast;
 #[cfg(test)]
 mod openapi;
+mod tiebreaker_summary;
 pub mod types;
 pub mod verb;
 mod word;
@@ -29,6 +30,7 @@ mod word;
 #[cfg(test)]
 use test_support::golden;
 
+pub use tiebreaker_summary::{TiebreakerLocation, TiebreakerSummary};
 pub use types::*;
 pub use word::UnknownWord;
 

@@ -6,6 +6,7 @@ use crate::headline::headline;
 use crate::marks::Mark;
 use crate::matrix::matrix;
 use crate::notices::notices;
+use api::TiebreakerSummary;
 use maud::{Markup, html};
 
 /// Renders the overview for the groups whose names contain `filter`.
@@ -29,9 +30,9 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
     frame.live_page(Some(Section::Overview), &headline, &main)
 }
 
-/// `summary` is the only source of the state: a tiebreaker on standby is never among the missing voters.
 fn tiebreaker_card(summary: &str) -> Markup {
-    let mark = if summary.contains(": up") { Mark::Good } else { Mark::Bad };
+    let is_up = TiebreakerSummary::parse(summary).is_some_and(|tiebreaker| tiebreaker.is_up);
+    let mark = if is_up { Mark::Good } else { Mark::Bad };
     card("Tiebreaker", &html! { p { (mark.icon()) (summary) } })
 }
 

@@ -192,7 +192,7 @@ fn overview_shows_the_tiebreaker_and_its_state() {
     for (summary, mark) in [
         ("w at 10.0.0.3:7400: up, votes", crate::marks::Mark::Good),
         ("w at 10.0.0.3:7400: no heartbeat, votes", crate::marks::Mark::Bad),
-        ("vote in dir:/mnt/vote: not responding, votes when needed", crate::marks::Mark::Bad),
+        ("vote in dir:/mnt/nas: uploads: not responding, votes when needed", crate::marks::Mark::Bad),
     ] {
         let now = snapshot(|status, _| status.quorum.witness = Some(summary.to_owned()));
         let page = overview::page(&frame(), &now, "").into_string();

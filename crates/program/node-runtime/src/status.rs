@@ -21,7 +21,10 @@ use crate::requirements::RequirementWatch;
 use crate::running::LocalResources;
 use crate::running::notes::collect_agent_attributes;
 use crate::vote_state::is_fence;
-use api::{Baseline, Database, DatabaseState, NetworkStatus, NodeState, NodeStatus, Quorum, Status, UpDown};
+use api::{
+    Baseline, Database, DatabaseState, NetworkStatus, NodeState, NodeStatus, Quorum, Status,
+    TiebreakerLocation, TiebreakerSummary, UpDown,
+};
 use model::NodeId;
 use model::stored::{ClusterState, NodeRecord, RolloutState, SoftwareVersion};
 use node_data::{clock, disk_space};
@@ -134,15 +137,16 @@ fn tiebreaker_summary(node: &LocalMember, state: &ClusterState) -> Option<String
     let (id, record) = state.witnesses.first_key_value()?;
     let raft_status = node.raft_status();
     let votes = raft_status.as_ref().is_some_and(|raft_status| raft_status.voters.contains(id));
+    let (name, is_up) = (record.name.as_str(), node.is_up(*id));
     if let Some(place) = &record.place {
-        let health = if node.is_up(*id) { "up" } else { "not responding" };
         let role = if votes { "votes when needed" } else { "standby (its vote is not needed now)" };
         let at = if is_fence(place) { "the fence devices" } else { place.at.as_str() };
-        return Some(format!("{} in {at}: {health}, {role}", record.name));
+        return Some(
+            TiebreakerSummary { name, location: TiebreakerLocation::Passive(at), is_up, role }.to_string(),
+        );
     }
-    let health = if node.is_up(*id) { "up" } else { "no heartbeat" };
     let role = if votes { "votes" } else { "standby (its vote is not needed now)" };
-    let at = record.endpoints.first().map(|endpoint| format!(" at {endpoint}")).unwrap_or_default();
+    let location = TiebreakerLocation::Witness(record.endpoints.first().map(|endpoint| endpoint.0));
     // The only voter acknowledges changes without the witness, from which `quorum force` would recover them.
     let only_voter = raft_status.filter(|raft_status| raft_status.voters.len() == 1);
     let copy = match only_voter.and_then(|leader| Some(leader.peers.get(id)?.matched >= leader.last_log)) {
@@ -150,7 +154,7 @@ fn tiebreaker_summary(node: &LocalMember, state: &ClusterState) -> Option<String
         Some(false) => ", lacks the latest changes",
         None => "",
     };
-    Some(format!("{}{at}: {health}, {role}{copy}", record.name))
+    Some(TiebreakerSummary { name, location, is_up, role: &format!("{role}{copy}") }.to_string())
 }
 
 /// A one-line summary of the rollout in progress.

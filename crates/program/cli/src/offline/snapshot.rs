@@ -5,7 +5,7 @@
 //! are reported in notes rather than guessed.
 
 use crate::failure::CliError;
-use api::{GroupStatus, NodeState, ReplicaState};
+use api::{GroupStatus, NodeState, ReplicaState, TiebreakerLocation, TiebreakerSummary};
 use model::desired::{ClusterSpec, GroupSpec};
 use model::{GroupName, NodeName, ResourceName};
 use planner::{Degree, GroupView, InstanceView, NodeAvailability, NodeView, NotReady, State, Takeover, View};
@@ -217,11 +217,14 @@ impl Snapshot {
 
     /// Returns the witness's address by network, or an empty map unless the witness is up.
     fn witness_addresses(&self) -> BTreeMap<String, IpAddr> {
-        let witness_text =
-            self.quorum.witness.as_deref().filter(|witness_text| witness_text.contains(": up"));
-        let endpoint = witness_text
-            .and_then(|witness_text| witness_text.split_once(" at ")?.1.split_once(": ")?.0.parse().ok());
-        endpoint.into_iter().map(|endpoint: SocketAddr| ("1".to_owned(), endpoint.ip())).collect()
+        match self.quorum.witness.as_deref().and_then(TiebreakerSummary::parse) {
+            Some(TiebreakerSummary {
+                location: TiebreakerLocation::Witness(Some(endpoint)),
+                is_up: true,
+                ..
+            }) => BTreeMap::from([("1".to_owned(), endpoint.ip())]),
+            _ => BTreeMap::new(),
+        }
     }
 
     fn group_view(
