@@ -127,10 +127,11 @@ fn volume_promotes_a_differing_replica_only_with_consent_and_reports_that_it_was
     damage_and_verify(n1, n2);
     n1.run("group move app --to n2").refused(&["n2 may have outdated or damaged data"]);
     wait_for_alarm(n1, "group app is unprotected");
+    wait_for_alarm(n1, "to keep the data of n1, run `steadfast group reclone app --on n2`");
     n1.ok("group reclone app --on n2");
     wait_until_green(n1);
 
-    // The steps of the manual for keeping the data of the standby.
+    // The steps for keeping the data of the standby.
     let checksum = |node: Node<'_>| {
         node.sh(&format!(
             "dd if={VOLUME_DIR}/data.img bs=4k skip=8000 count=1 iflag=direct status=none | cksum"
@@ -138,6 +139,10 @@ fn volume_promotes_a_differing_replica_only_with_consent_and_reports_that_it_was
     };
     let good = checksum(n2);
     damage_and_verify(n1, n1);
+    wait_for_alarm(
+        n1,
+        "stop the daemon on n1, and run `steadfast group promote app --on n2 --accept-data-loss`",
+    );
     let acknowledged = read_acknowledged(n1);
     n1.sh("systemctl stop steadfast");
     wait_for_alarm(n2, "no instance is promoted");

@@ -184,8 +184,9 @@ impl Reporter<'_> {
         if found.status.is_primary {
             return (found.peer()?.has_differing_blocks()).then(|| {
                 format!(
-                    "the verification has found blocks that differ on {peer}; check both disks, and to keep the data of \
-                     {node}, run `steadfast group reclone {group} --on {peer}`"
+                    "the verification has found blocks that differ on {peer}; either disk may be the damaged one, so check both; \
+                     to keep the data of {node}, run `steadfast group reclone {group} --on {peer}`; to keep that of {peer}, stop \
+                     the daemon on {node}, and run `steadfast group promote {group} --on {peer} --accept-data-loss`"
                 )
             });
         }
