@@ -82,8 +82,11 @@ fn members(status: &Status) -> Vec<&str> {
     replicas.filter(|it| it.in_sync == Some(true)).map(|it| it.node.as_str()).collect()
 }
 
+/// A unit of type `simple` is online before it listens.
 fn is_serving(status: &Status, node: Node<'_>) -> bool {
-    service(status).is_some_and(|group| group.state == GroupState::Online && group.owners == [node.name()])
+    service(status).is_some_and(|group| {
+        group.state == GroupState::Online && !group.is_starting() && group.owners == [node.name()]
+    })
 }
 
 #[track_caller]
