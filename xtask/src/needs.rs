@@ -73,7 +73,7 @@ pub(crate) fn for_fuzzing() -> Packages {
 
 /// Whether the nodes of `chaos ARGS` have their own kernel.
 pub(crate) fn has_own_kernels(args: &[&str]) -> bool {
-    args.iter().any(|arg| ["--own-kernels", "drbd", "shared-disk", "container"].contains(arg))
+    args.iter().any(|arg| ["--own-kernels", "drbd", "mariadb", "shared-disk", "container"].contains(arg))
 }
 
 /// Packages for `chaos ARGS`. Each workload names its own in a line `# needs-packages: …` of its `install.sh`.
@@ -136,4 +136,22 @@ fn listed_in(tier: Tier, is_selected: impl Fn(&Path) -> bool) -> Packages {
         }
     }
     packages
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `xtask` depends on no crate, so it cannot ask the chaos test.
+    #[test]
+    fn workloads_with_a_disk_get_the_packages_for_their_own_kernels() {
+        let source = fs::read_to_string(workspace().join("crates/testing/chaos/src/workload.rs")).unwrap();
+        let workloads: Vec<_> = source.split("\n        name: \"").skip(1).collect();
+        assert!(workloads.len() >= 8, "only {} workloads were found", workloads.len());
+        for workload in workloads {
+            let (name, fields) = workload.split_once('"').unwrap();
+            let has_kernel = for_chaos(&[name]).names().any(|package| package == "user-mode-linux");
+            assert_eq!(has_kernel, fields.contains("storage: Some("), "{name}");
+        }
+    }
 }
