@@ -80,10 +80,12 @@ pub(crate) fn test(distribution: Option<&Distribution>) -> Result<(), Failure> {
 }
 
 /// Installs the last commit with Cargo, as a user without a checkout does. Returns the directory with both programs.
+///
+/// The packages cover the release profile. A second optimised build would take three times as long as this one.
 fn install_from_git() -> Result<PathBuf, Failure> {
     let url = format!("file://{}", cargo::workspace().display());
     let root = cargo::target_dir().join("installed");
-    let install = ["install", "--locked", "--git", &url, "steadfast", "plugin-host"];
+    let install = ["install", "--locked", "--debug", "--git", &url, "steadfast", "plugin-host"];
     let build_dir = root.join("build");
     let variables = [("CARGO_INSTALL_ROOT", root.as_os_str()), ("CARGO_TARGET_DIR", build_dir.as_os_str())];
     cargo::run_with(&install, &variables)?;
