@@ -31,6 +31,7 @@ pub use baseline_changes::{
     Draft, changed_components, check_signed, draft, install, next_signing_key, signed_baseline, signed_text,
     valid_signers,
 };
+pub(crate) use inventories::cluster_inventories_within;
 pub use inventories::{InventoryRequest, cluster_inventories, own_inventory};
 pub use last_ready::check_components;
 pub use report::{follow_state, report_changes};

@@ -31,6 +31,7 @@ mod repair;
 mod replaced_files;
 mod retention;
 mod rpm;
+mod selection;
 mod stale_processes;
 mod trial;
 mod turn;

@@ -1,9 +1,10 @@
 //! Collects the component inventories of all nodes. Each node reports its own.
 
+use super::report::readiness_record;
 use crate::{CallError, Node, peer_endpoints};
 use api::UnresponsiveNode;
 use model::stored::NodeInventory;
-use model::{NodeName, Revision};
+use model::{HumanDuration, NodeName, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,11 +29,16 @@ pub async fn own_inventory(node: &Node, request: InventoryRequest) -> NodeInvent
     node.components.wait_for_revision(request.revision, REVISION_WAIT_TIMEOUT).await;
     let observation =
         if request.fresh { node.components.rescan().await } else { node.components.observation() };
-    let mut inventory = observation.map(|observation| observation.node_inventory()).unwrap_or_default();
+    let mut inventory =
+        observation.as_ref().map(|observation| observation.node_inventory()).unwrap_or_default();
     if let Ok(state) = node.state()
         && let Some(record) = node.id().and_then(|id| state.nodes.get(&id))
     {
-        inventory.readiness = record.readiness.clone();
+        // The record follows a scan only after a write, which needs quorum.
+        inventory.readiness = match observation {
+            Some(observation) if request.fresh => readiness_record(node, record, &observation),
+            _ => record.readiness.clone(),
+        };
     }
     inventory
 }
@@ -42,18 +48,29 @@ pub async fn cluster_inventories(
     node: &Node,
     fresh: bool,
 ) -> (BTreeMap<NodeName, NodeInventory>, Vec<UnresponsiveNode>) {
+    cluster_inventories_within(node, fresh, RESCAN_TIMEOUT).await
+}
+
+/// As [`cluster_inventories`]. The time limit also applies to this node, whose disk may not respond.
+pub(crate) async fn cluster_inventories_within(
+    node: &Node,
+    fresh: bool,
+    limit: Duration,
+) -> (BTreeMap<NodeName, NodeInventory>, Vec<UnresponsiveNode>) {
     let others = node.others();
     let request = InventoryRequest { fresh, revision: node.last_revision() };
     let requests = others.iter().map(|other| async move {
         let response = match node.is_up(other.id) {
-            true => node.call(other.id, peer_endpoints::COMPONENTS, &request, RESCAN_TIMEOUT).await,
+            true => node.call(other.id, peer_endpoints::COMPONENTS, &request, limit).await,
             false => Err(CallError("the node is down".to_owned())),
         };
         (other.name.clone(), response)
     });
-    let (own, responses) = tokio::join!(own_inventory(node, request), futures::future::join_all(requests));
-    let (mut nodes, mut unresponsive) = (BTreeMap::from([(node.name().clone(), own)]), Vec::new());
-    for (name, response) in responses {
+    let own = tokio::time::timeout(limit, own_inventory(node, request));
+    let (own, responses) = tokio::join!(own, futures::future::join_all(requests));
+    let own = own.map_err(|_| CallError(format!("the scan did not finish within {}", HumanDuration(limit))));
+    let (mut nodes, mut unresponsive) = (BTreeMap::new(), Vec::new());
+    for (name, response) in [(node.name().clone(), own)].into_iter().chain(responses) {
         match response {
             Ok(inventory) => drop(nodes.insert(name, inventory)),
             Err(error) => {

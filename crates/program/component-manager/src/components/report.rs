@@ -183,7 +183,11 @@ impl Observation {
 }
 
 /// The readiness of this node, as it is stored in the database.
-fn readiness_record(node: &Node, record: &NodeRecord, observation: &Observation) -> ReadinessRecord {
+pub(super) fn readiness_record(
+    node: &Node,
+    record: &NodeRecord,
+    observation: &Observation,
+) -> ReadinessRecord {
     let Some(judgement) = &observation.judgement else {
         // Without a baseline there are no findings. A newly joined node stays in maintenance until it has compared.
         return ReadinessRecord { maintenance: record.readiness.maintenance, ..ReadinessRecord::default() };

@@ -2,7 +2,7 @@
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::components::shelf::{
-    FILE, LIBRARY, LIBRARY_DIR, Shelf, findings_on, not_ready, set_up_running, set_up_validated, sh,
+    FILE, LIBRARY, LIBRARY_DIR, Shelf, findings_on, lowered, not_ready, set_up_running, set_up_validated, sh,
 };
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use api::RolloutStatus;
@@ -147,6 +147,32 @@ fn all_nodes_are_repaired_in_turn_and_the_group_moves_without_failing() {
         "the group must move without failing"
     );
     eventually("db is online", || online_on(n3, "db").is_some());
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn repair_and_scan_find_damage_that_a_node_has_not_recorded() {
+    let Some(shelf) = Shelf::or_skip(test_name!()) else { return };
+    let cluster = formed!(3);
+    let [n1, n2, n3] = cluster.all();
+    set_up_validated(&cluster, &shelf);
+    // While a package manager runs, the damage only lowers the readiness.
+    let _installer = hold_dpkg_lock(n2);
+    break_library(n2);
+    eventually("the installation is reported", || !lowered(n1, "n2").is_empty());
+    let planned = n1.run("repair --dry-run").exited(3).stdout;
+    assert!(planned.contains("n2") && !planned.contains("n3"), "{planned}");
+
+    // Without quorum, n3 cannot record anything.
+    for node in [n1, n2] {
+        node.host().kill().unwrap();
+    }
+    eventually("both peers are down", || n3.status().quorum.present == 1);
+    break_library(n3);
+    let scanned: api::Components = serde_json::from_str(&n3.ok("component scan --node n3 --json")).unwrap();
+    assert!(scanned.nodes[0].findings.iter().any(|finding| finding.what == LIBRARY), "{scanned:?}");
+    let planned = n3.run("repair --dry-run --json").exited(3).stdout;
+    assert!(planned.contains("would run on n3; n1 is skipped, because it is down"), "{planned}");
 }
 
 #[test]
