@@ -32,6 +32,7 @@ pub mod forecast;
 pub mod former_members;
 pub mod images;
 pub mod leader;
+pub mod maintenance;
 pub mod member;
 mod migration;
 pub mod observation;

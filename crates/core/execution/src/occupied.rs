@@ -70,7 +70,7 @@ fn held_former_resources<'a>(
                 true if reported_state(reports, group, node, former) == State::StopFailed => {
                     "which has failed to stop it".to_owned()
                 }
-                true => "which is stopping it".to_owned(),
+                true => "which must stop it first".to_owned(),
                 false => match takeover(group, node, &former.spec.name) {
                     Takeover::Now => continue,
                     Takeover::At(_) => "which is lost; its lease must expire first".to_owned(),
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn moved_address_waits_until_old_resource_has_stopped() {
-        let reason = "address 10.0.0.9 is still held by group old on n1, which is stopping it";
+        let reason = "address 10.0.0.9 is still held by group old on n1, which must stop it first";
         assert_eq!(
             blocking_reason(6, State::Offline).as_deref(),
             Some(reason),

@@ -63,6 +63,7 @@ mod opening;
 mod orders;
 mod outcomes;
 mod ownerships;
+mod rechecks;
 mod reconfiguration;
 mod records;
 mod reservations;
@@ -268,6 +269,9 @@ impl Runner {
             self.apply_configuration(spec, &before);
         }
         self.ownerships.apply(held, following);
+        self.ownerships.give_up(|group| {
+            self.groups.get(group).is_none_or(|local| local.spec.is_none() && local.phase().is_closed())
+        });
         self.follow_arbitrated_leases(clock);
         self.holder.apply_ownerships(revision, self.ownerships.list_all());
         self.stop_expired_groups(clock);
@@ -291,6 +295,7 @@ impl Runner {
         self.stop_expired_groups(clock);
         self.retry_terminations(clock.boot);
         self.recheck_obstacles(clock.boot);
+        self.recheck_failed_resources(clock.boot);
         self.check_standby_resources(clock.boot);
         self.retry_newcomers(clock.boot);
         self.retry_releases(clock);

@@ -13,9 +13,9 @@ pub(crate) use steps::describe_step_cause;
 
 use crate::ids::{GroupIx, NodeIx};
 use crate::ordering::OrderedSteps;
-use crate::placement::{Choice, Placement, PlacementReason, Suitability, is_available};
+use crate::placement::{Choice, Exclusion, Placement, PlacementReason, Suitability, is_available};
 use crate::plan::Step;
-use crate::problem::{Group, Problem};
+use crate::problem::{FreezeReason, Group, Problem};
 use crate::view::State;
 use model::{GroupName, NodeName};
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,9 @@ pub struct GroupReport {
     /// The verdict on each node. Filled in only if no node can run the group, or if the group is being explained.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub considered: Vec<NodeEvaluation>,
+    /// The group could not be started even without its recorded failures. Only the leader needs this, for the status.
+    #[serde(skip)]
+    pub is_blocked_without_failures: bool,
 }
 
 /// The node on which a group, or one instance of a clone, is placed.
@@ -143,11 +146,32 @@ pub(crate) fn build_report(
                 })
             }),
             considered: considered.collect(),
+            is_blocked_without_failures: is_blocked_without_failures(choice),
         }
     };
     Report {
         groups: problem.groups.iter().map(of_group).collect(),
         next_ms: next_change_ms(problem, &ordered.steps),
+    }
+}
+
+fn is_blocked_without_failures(choice: &Choice) -> bool {
+    use Exclusion::{DrainedByFailure, NotReady, RestartLimit};
+    match choice.reason {
+        PlacementReason::WantedOffline
+        | PlacementReason::UnmetDependency(_)
+        | PlacementReason::TakeoverBlocked(_) => true,
+        PlacementReason::Frozen(reason) => {
+            !matches!(reason, FreezeReason::StopFailed(..) | FreezeReason::Blocked(..))
+        }
+        // A failed start may have revealed that a node is not ready.
+        PlacementReason::NoEligibleNode => !choice.verdicts.iter().any(|(_, verdict)| {
+            matches!(verdict, Suitability::Excluded(RestartLimit(_) | DrainedByFailure(_) | NotReady(..)))
+        }),
+        PlacementReason::Stays
+        | PlacementReason::Best
+        | PlacementReason::StoppedBy(_)
+        | PlacementReason::FailoverLimitReached(..) => false,
     }
 }
 

@@ -68,7 +68,8 @@ pub(crate) async fn make_way(
     id: &ResourceId,
     verb: Verb,
 ) -> Option<Claim> {
-    if verb == Verb::Validate {
+    // These calls are periodic, so no drill would finish.
+    if matches!(verb, Verb::Validate | Verb::IsAlive) {
         return None;
     }
     if monitors.kind_of(id).is_some_and(|kind| ignores_drills(&kind)) {

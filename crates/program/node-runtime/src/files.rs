@@ -27,6 +27,7 @@ use crate::member::LocalMember;
 use crate::running::LocalResources;
 use crate::status::StatusSources;
 use api::{Problem, ProblemKind};
+use execution::maintenance::Maintenance;
 use model::GroupName;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
@@ -83,7 +84,5 @@ pub fn group_with_files<'s>(state: &'s ClusterState, name: &GroupName) -> Result
 
 /// Whether the cluster takes no action on the group's resources.
 fn is_frozen(state: &ClusterState, group: &GroupSpec) -> bool {
-    state.maintenance
-        || group.policy.unmanaged
-        || state.groups.get(&group.name).is_some_and(|record| record.maintenance)
+    Maintenance::of_group(state, group).is_some()
 }

@@ -1,6 +1,7 @@
 //! Determines whether a group runs as configured.
 
 use super::design::Design;
+use crate::maintenance::with_maintenance_remedy;
 use crate::replicas::describe_untracked_devices;
 use model::NodeName;
 use model::desired::{ClusterSpec, GroupSpec, TimeWindow};
@@ -112,9 +113,9 @@ fn evaluate_absence(
     } else if state.groups.get(&group.name).is_some_and(|record| !record.restart_grace.is_empty()) {
         Health::Down("the group's state is unknown while the daemon on its node restarts".to_owned())
     } else if is_planned {
-        Health::Down(format!("the group has not finished starting ({reason}){causes}"))
+        Health::Down(format!("the group is not online yet ({reason}){causes}"))
     } else {
-        Health::Down(format!("{reason}{causes}"))
+        Health::Down(with_maintenance_remedy(state, group, &format!("{reason}{causes}")))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The loss of each node, and its outcome for each group.
 
 use super::terms::{TakeoverTerms, Terms, describe_shared_power, has_other_owner};
+use crate::maintenance::Maintenance;
 use model::desired::GroupSpec;
 use model::stored::ClusterState;
 use model::{GroupName, HumanDuration, NodeName};
@@ -212,12 +213,12 @@ impl Scenario<'_> {
             return self.loss_without_quorum();
         }
         if self.state.spec.maintenance || known.is_some_and(|known| known.maintenance) {
-            let command = match (self.state.spec.maintenance, self.state.maintenance) {
-                (true, _) => "`maintenance = false` in the cluster configuration".to_owned(),
-                (false, true) => "`steadfast maintenance off`".to_owned(),
-                (false, false) => format!("`steadfast maintenance off {}`", group.name),
+            // In a dry run, only the view has the request.
+            let setting = Maintenance::of_group(self.state, group).unwrap_or(Maintenance::Group);
+            return NodeLoss {
+                remedy: Some(setting.describe_end(&group.name)),
+                ..down("because maintenance mode is on")
             };
-            return NodeLoss { remedy: Some(command), ..down("because maintenance mode is on") };
         }
         match terms.filter(|terms| terms.next_command.is_some()) {
             Some(terms) => NodeLoss {

@@ -119,6 +119,8 @@ pub(super) enum Transition {
     /// The configuration matches the running resource again.
     Update,
     Fail,
+    /// An administrator has injected the failure, so no check ends it.
+    KeepFailed,
     Stop,
     /// The termination has failed. It is retried at this time, without an order.
     FailStop(Moment),
@@ -141,6 +143,7 @@ impl Transition {
             Self::Outdate => (&[Online, Changed], Changed),
             Self::Update => (&[Changed], Online),
             Self::Fail => (NOT_STOPPING, Failed),
+            Self::KeepFailed => (&[Failed], Failed),
             Self::Stop => (&[Unknown, Starting, Online, Changed, Failed, StopFailed], Stopping),
             Self::FailStop(_) => (&[Stopping, StopFailed], StopFailed),
             Self::ConfirmStopped => (ANY, Offline),
@@ -152,13 +155,14 @@ impl Transition {
 #[derive(Debug)]
 pub(super) struct ResourceLifecycle {
     state: State,
-    /// Set exactly in [`State::StopFailed`].
-    terminate_retry_at: Option<Moment>,
+    /// In [`State::StopFailed`], the time of the next termination. In [`State::Failed`], the earliest time of the next
+    /// [check](super::rechecks), unless the failure was injected. `None` in all other states.
+    retry_at: Option<Moment>,
 }
 
 impl Default for ResourceLifecycle {
     fn default() -> Self {
-        Self { state: State::Unknown, terminate_retry_at: None }
+        Self { state: State::Unknown, retry_at: None }
     }
 }
 
@@ -171,14 +175,23 @@ impl ResourceLifecycle {
         let (sources, target) = transition.states();
         debug_assert!(sources.contains(&self.state), "{transition:?} is impossible while {:?}", self.state);
         self.state = target;
-        self.terminate_retry_at = match transition {
+        self.retry_at = match transition {
             Transition::FailStop(retry_at) => Some(retry_at),
+            Transition::Fail => Some(Moment::default()),
             _ => None,
         };
     }
 
     pub(super) fn is_termination_due(&self, now: Moment) -> bool {
-        self.terminate_retry_at.is_some_and(|retry_at| retry_at <= now)
+        self.state == State::StopFailed && self.retry_at.is_some_and(|retry_at| retry_at <= now)
+    }
+
+    pub(super) fn is_recheck_due(&self, now: Moment) -> bool {
+        self.state == State::Failed && self.retry_at.is_some_and(|retry_at| retry_at <= now)
+    }
+
+    pub(super) fn postpone_retry(&mut self, until: Moment) {
+        self.retry_at = self.retry_at.and(Some(until));
     }
 }
 

@@ -113,6 +113,13 @@ impl LocalResource {
         self.state() == State::Offline && self.call.is_none()
     }
 
+    /// Whether the resource needs a stop even if its probe finds nothing. The probe of an agent or a plug-in often looks
+    /// only for the server, and misses an address or a mount that remains after an interrupted start or a crash.
+    pub(super) fn may_have_remnants(&self) -> bool {
+        let kind = &self.spec.kind;
+        self.has_start_note && kind.built_in().is_none() && kind.unit().is_none()
+    }
+
     pub(super) fn has_gate(&self) -> bool {
         self.keeps_gate || is_gated(&self.spec)
     }

@@ -30,6 +30,9 @@ pub enum OrderError {
     /// The current state does not permit the action.
     #[error("{0}")]
     InvalidState(String),
+    /// The action needs a running resource, and the resource is in this state.
+    #[error("the resource is {0}")]
+    NotRunning(&'static str),
     /// The lease does not permit opening the group.
     #[error(transparent)]
     Lease(#[from] lease::GateOpenError),
@@ -90,7 +93,9 @@ impl Runner {
 
     /// Marks a resource as failed at an administrator's request.
     pub fn fail_on_demand(&mut self, clock: Clock, id: &ResourceId, why: String) -> Result<(), OrderError> {
-        self.require_running(id)?.mark_failed(clock, false, why);
+        let mut control = self.require_running(id)?;
+        control.mark_failed(clock, false, why);
+        control.transition(Transition::KeepFailed);
         self.groups.mark_changed(&id.group);
         Ok(())
     }
@@ -235,7 +240,7 @@ impl Runner {
         let control = self.require_control(&id.group, &id.resource)?;
         match control.resource().state() {
             state if state.is_serving() => Ok(control),
-            state => Err(OrderError::InvalidState(format!("{id} is {} on this node", describe_state(state)))),
+            state => Err(OrderError::NotRunning(describe_state(state))),
         }
     }
 }

@@ -130,6 +130,17 @@ impl Ownerships {
         self.take_inherited(ownership);
     }
 
+    /// Makes the release of removed groups due. The leader plans nothing for them, and one that was never opened here has
+    /// no closing that would release it. Before the first lease, [`Self::inherit`] does the same for all groups.
+    pub(super) fn give_up(&mut self, is_removed: impl Fn(&GroupName) -> bool) {
+        if self.is_inheritance_known() {
+            for (group, generation) in self.held.iter().filter(|(group, _)| is_removed(group)) {
+                let released = self.released.entry(group.clone()).or_default();
+                *released = (*generation).max(*released);
+            }
+        }
+    }
+
     /// Discards the releases of groups that are neither configured nor held.
     pub(super) fn prune_releases(&mut self, configured: &BTreeSet<&GroupName>) {
         self.released.retain(|name, _| configured.contains(name) || self.held.contains_key(name));

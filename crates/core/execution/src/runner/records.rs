@@ -10,6 +10,7 @@
 use super::groups::Groups;
 use super::lifecycle::Phase;
 use super::local_group::LocalGroup;
+use crate::maintenance::Maintenance;
 use crate::protection::awaits_confirmation;
 use model::stored::{ClusterState, Command, OwnershipStage, RestartGrace};
 use model::{Generation, GroupName, Incarnation, Moment, NodeId, Revision};
@@ -47,14 +48,13 @@ struct InstanceRecord {
 impl Records {
     pub(super) fn load(&mut self, state: &ClusterState, me: NodeId) {
         let can_confirm = state.supports_protocol(3);
-        let all_in_maintenance = state.maintenance || state.spec.maintenance;
         let ownerships = state.spec.groups.iter().filter_map(|spec| {
             let group = state.groups.get(&spec.name)?;
             let copy = group.ownerships.get(&me)?;
             let record = InstanceRecord {
                 generation: copy.generation,
                 stage: copy.stage,
-                in_maintenance: all_in_maintenance || group.maintenance || spec.policy.unmanaged,
+                in_maintenance: Maintenance::of_group(state, spec).is_some(),
                 grace_for: group.restart_grace_of(me, copy.generation).map(|grace| grace.incarnation),
                 is_superseded: crate::primaries::is_superseded(state, spec, me),
                 awaits_confirmation: can_confirm && awaits_confirmation(spec, group, me, copy),

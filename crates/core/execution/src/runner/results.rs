@@ -5,6 +5,7 @@ use super::admission::AdmissionEvent;
 use super::groups::select_resources;
 use super::lifecycle::Transition;
 use super::outcomes::{exit_reason, is_stopped, outcome_text, status_text};
+use super::rechecks;
 use super::role_recovery::Recovery;
 use super::{Clock, Effect, Notice, Runner};
 use model::{GroupName, Moment, ResourceName};
@@ -78,10 +79,14 @@ impl Runner {
                 control.finish_recovery();
             }
             Verb::Online => control.diagnose_failure(clock, true, outcome),
+            Verb::IsAlive => control.on_is_alive_result(clock.boot, outcome),
             Verb::Validate => control.on_validate_result(clock, outcome),
             Verb::Offline | Verb::Terminate if is_stopped(outcome) => self.mark_offline(id),
             Verb::Offline => self.call_monitor(&id.group, &id.resource, Verb::Terminate),
             Verb::Terminate => {
+                if state == State::Unknown {
+                    control.transition(Transition::Stop);
+                }
                 control.transition(Transition::FailStop(clock.boot.plus(TERMINATE_RETRY_DELAY)));
                 control.resource_mut().text = outcome_text(outcome);
             }
@@ -182,12 +187,10 @@ impl Runner {
             CallVerdict::NotRunning if state.is_serving() => {
                 control.mark_failed(clock, false, exit_reason(outcome));
             }
-            CallVerdict::NotRunning => {
-                if state == State::Unknown && was_started {
-                    self.outbox.push(Effect::Notify(Notice::StoppedWithoutDaemon(id.clone())));
-                }
-                self.mark_offline(id);
-            }
+            CallVerdict::NotRunning if state == State::Unknown && was_started => self.on_found_stopped(id),
+            // The leader orders the stop.
+            CallVerdict::NotRunning if state == State::Failed && control.resource().may_have_remnants() => {}
+            CallVerdict::NotRunning => self.mark_offline(id),
             // A resource that cannot run on this node at all counts as stopped, unless it has a start note.
             CallVerdict::Failed { failure } if failure.is_permanent_here() && !was_started => {
                 self.mark_offline(id);
@@ -200,6 +203,18 @@ impl Runner {
                 control.transition(Transition::Fail);
                 control.resource_mut().text = outcome_text(outcome);
             }
+        }
+    }
+
+    /// Handles a resource that a previous incarnation has started, and that does not run.
+    fn on_found_stopped(&mut self, id: &ResourceId) {
+        self.outbox.push(Effect::Notify(Notice::StoppedWithoutDaemon(id.clone())));
+        let Some(mut control) = self.control(&id.group, &id.resource) else { return };
+        if control.resource().may_have_remnants() && !control.may_still_receive() {
+            // The state stays unknown. The group may run elsewhere by now, and must not count as found twice.
+            control.call(Verb::Offline);
+        } else {
+            self.mark_offline(id);
         }
     }
 
@@ -315,6 +330,13 @@ impl Runner {
             {
                 control.call(verb);
             }
+        }
+    }
+
+    pub(super) fn recheck_failed_resources(&mut self, now: Moment) {
+        let groups = self.records.in_maintenance().filter_map(|(name, _)| self.groups.get(name));
+        for id in rechecks::select_due(groups, now) {
+            self.call_monitor(&id.group, &id.resource, Verb::IsAlive);
         }
     }
 

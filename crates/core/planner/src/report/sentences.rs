@@ -366,7 +366,7 @@ fn describe_frozen(problem: &Problem<'_>, ix: GroupIx, frozen: FreezeReason) -> 
             problem.unconfirmed_old_nodes.iter().map(|node| node.as_str()).collect::<Vec<_>>().join(", ")
         ),
         FreezeReason::UnmanagedResource(resource, node) => format!(
-            "the unmanaged resource `{}` is running on {}, so the cluster takes no action on the group",
+            "the unmanaged resource `{}` was started on {}, so the cluster takes no action on the group",
             name(resource),
             node_name(node)
         ),

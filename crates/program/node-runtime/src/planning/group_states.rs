@@ -5,6 +5,7 @@ use super::{Planning, view};
 use crate::member::LocalMember;
 use api::{GroupState, ResourceState, ResourceStatus};
 use execution::arbitrated::{describe_remaining_risk, find_owner};
+use execution::maintenance::with_maintenance_remedy;
 use execution::observation::Unavailability;
 use execution::{InstanceReport, Report, Reports, ResourceReport};
 use model::desired::GroupSpec;
@@ -88,7 +89,14 @@ pub(crate) fn group_states(
 }
 
 impl GroupInputs<'_> {
-    pub(crate) fn reason(&self, spec: &GroupSpec) -> String {
+    pub(crate) fn reason_with_remedy(&self, spec: &GroupSpec, state: GroupState) -> String {
+        match state.is_failed_or_partial() {
+            true => with_maintenance_remedy(self.state, spec, &self.reason(spec)),
+            false => self.reason(spec),
+        }
+    }
+
+    fn reason(&self, spec: &GroupSpec) -> String {
         if let Some((owner, advertised)) = find_owner(self.state, spec, &self.reports)
             && let Some(risk) =
                 describe_remaining_risk(spec).filter(|_| self.plan.is_none() || advertised.is_some())
@@ -130,7 +138,14 @@ impl GroupInputs<'_> {
         // Without a plan, further steps cannot be ruled out.
         let is_wanted = !self.state.is_wanted_offline(&spec.name);
         let is_moving = self.plan.map_or(is_wanted, |_| self.moving.contains(&spec.name));
-        group_state(spec, record, resources, is_wanted, is_moving)
+        let has_other_cause =
+            self.planned.get(&spec.name).is_some_and(|report| report.is_blocked_without_failures);
+        match group_state(spec, record, resources, is_moving) {
+            GroupState::Offline if is_wanted && !record.failures.is_empty() && !has_other_cause => {
+                GroupState::Failed
+            }
+            state => state,
+        }
     }
 
     /// The reports about a group, with the nodes that sent them.
@@ -232,7 +247,6 @@ fn group_state(
     spec: &GroupSpec,
     record: &GroupRecord,
     resources: &[ResourceStatus],
-    is_wanted: bool,
     is_moving: bool,
 ) -> GroupState {
     let count = |state: ResourceState| resources.iter().filter(|resource| resource.state == state).count();
@@ -250,8 +264,6 @@ fn group_state(
         () if count(ResourceState::Pending) > 0 || is_moving => GroupState::Pending,
         () if count(ResourceState::Online) > 0 => GroupState::Partial,
         () if count(ResourceState::Failed) > 0 => GroupState::Failed,
-        // The group should be online, but is not running anywhere after earlier failures.
-        () if is_wanted && !record.failures.is_empty() => GroupState::Failed,
         () => GroupState::Offline,
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{LocalResources, with_runner};
 use crate::member::LocalMember;
+use execution::maintenance::Maintenance;
 use model::desired::GroupSpec;
 use model::stored::{
     Actor, ClusterState, Command, GroupChange, NodeIntent, OwnershipRecord, OwnershipStage, ReplicaRequest,
@@ -61,10 +62,7 @@ fn build_view(node: &LocalMember, state: &ClusterState, spec: &GroupSpec) -> Opt
             .copied()
             .find(|id| held(*id).is_some_and(|own: &OwnershipRecord| own.primary)),
         peers: owners.iter().filter_map(peer).collect(),
-        is_frozen: state.maintenance
-            || state.spec.maintenance
-            || spec.policy.unmanaged
-            || known.is_some_and(|known| known.maintenance),
+        is_frozen: Maintenance::of_group(state, spec).is_some(),
         password: Secret::new(password.to_hex().as_str()),
     })
 }

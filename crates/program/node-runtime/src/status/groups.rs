@@ -155,13 +155,14 @@ fn group_status(
         Some(owners) => owners.into_iter().map(|id| known.node_name(id)).collect(),
         None => owner_names(state, spec, record),
     };
+    let group_state = known.group_state(spec, record, &resources);
     GroupStatus {
         name: spec.name.to_string(),
-        state: known.group_state(spec, record, &resources),
+        state: group_state,
         owner: GroupStatus::join_owners(&owners),
         owners,
         generation: generation.unwrap_or(record.generation.0),
-        reason: known.reason(spec),
+        reason: known.reason_with_remedy(spec, group_state),
         protected_by: bound.as_ref().map(protected_by),
         takeover_bound_ms: wait,
         takeover: bound.zip(owner).map(|(bound, (id, _))| match &data_node {

@@ -1,4 +1,4 @@
-//! Tests of daemon restarts in maintenance mode.
+//! Tests of maintenance mode, and of the resources that a restarted daemon inherits.
 
 use super::reconfiguration::{database, id};
 use super::*;
@@ -122,4 +122,66 @@ fn resource_that_stopped_while_no_daemon_ran_is_reported() {
     let mut node = successor(&spec, &in_maintenance(3, &spec, None));
     node.finish_call(&Outcome::not_running());
     assert_eq!(node.notices(), [Notice::StoppedWithoutDaemon(id("ip"))]);
+}
+
+#[test]
+fn agent_or_plugin_whose_start_was_interrupted_is_stopped_before_the_release() {
+    for kind in ["ocf:own:app", "vendor-disk"] {
+        let spec = spec(&[("app", kind)]);
+        let mut node = successor(&spec, &database(3, &spec, &spec));
+        assert_eq!(node.finish_call(&Outcome::not_running()), "probe app");
+        node.heartbeat(3);
+        assert_eq!((node.state("app"), node.actions.len()), (State::Unknown, 0), "{kind}");
+        assert_eq!(node.finish_call(&Outcome::done()), "offline app");
+        node.heartbeat(3);
+        assert_eq!(node.actions, ["closed", "release 1"]);
+    }
+}
+
+#[test]
+fn remnants_that_cannot_be_removed_keep_the_ownership() {
+    let spec = spec(&[("app", "ocf:own:app")]);
+    let mut node = successor(&spec, &database(3, &spec, &spec));
+    node.finish_call(&Outcome::not_running());
+    for call in ["offline app", "terminate app"] {
+        assert_eq!(node.finish_call(&Outcome::failed(Failure::Generic, "busy")), call);
+    }
+    node.heartbeat(3);
+    assert_eq!((node.state("app"), node.actions.len()), (State::StopFailed, 0));
+}
+
+/// A node on which `app` has exited in maintenance mode, one heartbeat ago.
+fn after_exit(spec: &ClusterSpec) -> TestNode {
+    let mut node = TestNode::running(spec);
+    node.apply_database(&in_maintenance(3, spec, None));
+    node.runner.on_monitor_event(node.clock, &id("app"), &Outcome::not_running());
+    node.heartbeat(3);
+    node
+}
+
+#[test]
+fn failed_resource_is_checked_in_maintenance_mode_until_it_runs_again() {
+    let mut node = after_exit(&spec(&[("app", "systemd:app")]));
+    assert_eq!(node.finish_call(&Outcome::not_running()), "is-alive app");
+    for _ in 0..5 {
+        assert_eq!((node.state("app"), node.calls.len()), (State::Failed, 0));
+        node.advance_ms(1_000);
+        node.heartbeat(3);
+    }
+    assert_eq!(node.finish_call(&Outcome::running()), "is-alive app");
+    assert_eq!(node.state("app"), State::Online);
+
+    node.runner.fail_on_demand(node.clock, &id("app"), "injected".to_owned()).unwrap();
+    node.heartbeat(3);
+    assert_eq!((node.state("app"), node.calls.len()), (State::Failed, 0));
+}
+
+#[test]
+fn failed_agent_behind_a_gate_stays_failed_until_it_is_stopped() {
+    let mut node = after_exit(&spec(&[("app", "ocf:heartbeat:nginx")]));
+    assert_eq!(node.calls.len(), 0);
+    // A new leader orders probes.
+    node.order(Action::Probe, Some("app"), 1).unwrap();
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe app");
+    assert_eq!(node.state("app"), State::Failed);
 }

@@ -348,3 +348,14 @@ fn group_is_stopped_at_its_deadline_although_an_edit_has_reversed_a_dependency()
     }
     assert_eq!(node.actions, ["close gate", "closed", "release 1"]);
 }
+
+#[test]
+fn group_that_is_removed_before_its_first_start_is_released() {
+    let mut node = TestNode::new();
+    node.apply_ownership(1, &spec(&[("d", "dummy")]), Some(1));
+    node.finish_call(&Outcome::not_running());
+    node.heartbeat(1);
+    node.apply_ownership(2, &ClusterSpec::default(), Some(1));
+    node.heartbeat(2);
+    assert_eq!(node.actions, ["closed", "release 1"]);
+}

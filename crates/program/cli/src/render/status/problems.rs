@@ -226,7 +226,8 @@ fn failure_problem(group: &GroupStatus) -> Problem<'_> {
     let title = if group.state == GroupState::Failed { "down" } else { "only partly online" };
     let mut problem = Problem::new(Severity::Outage, title, &group.reason, "");
     problem.next = Some(format!("`steadfast logs {}`", group.name));
-    for resource in &group.resources {
+    // A resource that is online has recovered from its last failure.
+    for resource in group.resources.iter().filter(|resource| resource.state != ResourceState::Online) {
         let path = format!("{}/{}", group.name, resource.name);
         problem.causes.extend(resource.last_failure.iter().map(|failure| format!("{path} {failure}")));
         let is_new = |reason: &&String| problem.causes.iter().all(|cause| !cause.contains(*reason));

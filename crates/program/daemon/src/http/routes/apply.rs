@@ -18,6 +18,7 @@ use axum::Json;
 use axum::extract::State;
 use declaration::{Severity, TypeDescriptions};
 use execution::forecast::Forecast;
+use execution::maintenance::Maintenance;
 use model::desired::ClusterSpec;
 use model::stored::{Actor, ClusterState, Command, Rejection};
 use model::{ClusterName, Revision};
@@ -258,13 +259,10 @@ fn adapt_interruption(state: &ClusterState, line: String) -> Option<String> {
     }
     // A group that is removed stops at once, also in maintenance mode.
     let Some(spec) = group.parse().ok().and_then(|name| state.spec.group(&name)) else { return Some(line) };
-    let in_maintenance = state.maintenance
-        || state.spec.maintenance
-        || state.groups.get(&spec.name).is_some_and(|record| record.maintenance);
-    Some(match (spec.policy.unmanaged, in_maintenance) {
-        (true, _) => format!("{line} (deferred while the group is unmanaged)"),
-        (false, true) => format!("{line} (deferred until maintenance mode ends)"),
-        (false, false) => line,
+    Some(match Maintenance::of_group(state, spec) {
+        Some(Maintenance::Unmanaged) => format!("{line} (deferred while the group is unmanaged)"),
+        Some(_) => format!("{line} (deferred until maintenance mode ends)"),
+        None => line,
     })
 }
 

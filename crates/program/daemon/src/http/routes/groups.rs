@@ -7,6 +7,7 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
+use execution::maintenance::Maintenance;
 use model::stored::{Actor, ClusterState, Command, GroupChange, GroupRecord, Rejection};
 use model::{GroupName, NodeName};
 use node_runtime::member::LocalMember;
@@ -141,14 +142,20 @@ pub async fn maintenance(
     Body(request): Body<MaintenanceRequest>,
 ) -> ApiResult<Changed> {
     let group = existing_group(&node, &name)?;
-    let text = match request.on {
-        true => {
+    let command = Command::SetGroup { group: group.clone(), change: GroupChange::Maintenance(request.on) };
+    let written = node.write(actor, command).await?;
+    node.catch_up(written.revision).await;
+    let state = node.state()?;
+    let text = match state.spec.group(&group).and_then(|spec| Maintenance::of_group(&state, spec)) {
+        _ if request.on => {
             format!("group {group} is in maintenance mode: its resources are not started, stopped or moved")
         }
-        false => format!("group {group} is no longer in maintenance mode"),
+        None | Some(Maintenance::Group) => format!("group {group} is no longer in maintenance mode"),
+        Some(other) => {
+            format!("group {group} stays in maintenance mode until {}", other.describe_end(&group))
+        }
     };
-    let command = Command::SetGroup { group, change: GroupChange::Maintenance(request.on) };
-    Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
+    Ok(Json(Changed { revision: written.revision.0, text }))
 }
 
 pub async fn maintenance_of_all(
@@ -156,11 +163,19 @@ pub async fn maintenance_of_all(
     Operator(actor): Operator,
     Body(request): Body<MaintenanceRequest>,
 ) -> ApiResult<Changed> {
+    let written = node.write(actor, Command::SetMaintenance { on: request.on }).await?;
+    node.catch_up(written.revision).await;
+    let state = node.state()?;
     let text = match request.on {
         true => "the cluster is in maintenance mode: no resources are started, stopped or moved",
+        false if state.spec.maintenance => {
+            "the cluster stays in maintenance mode until `maintenance = false` in the cluster configuration"
+        }
+        false if state.groups.values().any(|group| group.maintenance) => {
+            "the cluster is no longer in maintenance mode, but some groups are until `steadfast maintenance off GROUP`"
+        }
         false => "the cluster is no longer in maintenance mode",
     };
-    let written = node.write(actor, Command::SetMaintenance { on: request.on }).await?;
     Ok(Json(Changed { revision: written.revision.0, text: text.to_owned() }))
 }
 

@@ -8,6 +8,7 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
+use execution::maintenance::Maintenance;
 use model::desired::GroupSpec;
 use model::stored::{ClusterState, Rejection};
 use node_runtime::problems::rejected;
@@ -53,7 +54,6 @@ pub(super) async fn reclone_replica(
 
 /// The reason, and the next command.
 fn find_group_obstacle(state: &ClusterState, spec: &GroupSpec) -> Option<(String, String)> {
-    let is_in_maintenance = state.groups.get(&spec.name).is_some_and(|known| known.maintenance);
     let show = format!("steadfast group show {}", spec.name);
     if spec.replicated_resource().is_none_or(|(resource, _)| !resource.kind.facts().replicas.can_reclone) {
         let types =
@@ -64,7 +64,7 @@ fn find_group_obstacle(state: &ClusterState, spec: &GroupSpec) -> Option<(String
             "the upgrade of the cluster is not finished".to_owned(),
             "steadfast cluster upgrade".to_owned(),
         ))
-    } else if state.maintenance || state.spec.maintenance || spec.policy.unmanaged || is_in_maintenance {
+    } else if Maintenance::of_group(state, spec).is_some() {
         Some(("the group is unmanaged, or in maintenance mode".to_owned(), show))
     } else {
         None

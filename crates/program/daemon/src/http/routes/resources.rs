@@ -8,6 +8,8 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
+use execution::maintenance::{Maintenance, with_maintenance_remedy};
+use execution::runner::OrderError;
 use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::{Actor, ClusterState, Command, OwnershipStage};
 use model::{GroupName, NodeId, ResourceName};
@@ -75,7 +77,8 @@ async fn dispatch_action(
     let is_rolling = known.is_some_and(|known| is_rolling_restart(verb, known));
     if is_rolling && state.supports_protocol(ROLLING_RESTART_PROTOCOL) {
         let written = node.write(actor, Command::RestartInstances { group: id.group.clone() }).await?;
-        let text = format!("{id} will restart: the replicas one at a time, then the primary");
+        let text =
+            describe_restart(&state, &id, "will restart: the replicas one at a time, then the primary");
         return Ok(Json(Changed { revision: written.revision.0, text }));
     }
     let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
@@ -84,10 +87,18 @@ async fn dispatch_action(
     }
     let text = match verb {
         ResourceVerb::Fail => format!("a failure was injected into {id}"),
-        ResourceVerb::Restart => format!("{id} is restarting on its current node"),
+        ResourceVerb::Restart => describe_restart(&state, &id, "is restarting on its current node"),
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
+}
+
+/// `progress` describes a restart that begins now.
+fn describe_restart(state: &ClusterState, id: &ResourceId, progress: &str) -> String {
+    match state.spec.group(&id.group).and_then(|spec| Maintenance::of_group(state, spec)) {
+        Some(setting) => format!("the restart of {id} is deferred until {}", setting.describe_end(&id.group)),
+        None => format!("{id} {progress}"),
+    }
 }
 
 async fn clear_failures(
@@ -167,6 +178,11 @@ fn execute_locally(api: &ApiState, request: &ResourceRequest) -> Result<(), Prob
     let refused = |why: String| Problem::new(ProblemKind::Conflict, why).next("steadfast status");
     match done {
         Some(Ok(())) => Ok(()),
+        Some(Err(OrderError::NotRunning(condition))) => {
+            let (state, text) = (api.node.state()?, format!("{id} is {condition} on {}", api.node.name()));
+            let spec = state.spec.group(&id.group);
+            Err(refused(spec.map(|spec| with_maintenance_remedy(&state, spec, &text)).unwrap_or(text)))
+        }
         Some(Err(why)) => Err(refused(why.to_string())),
         None => Err(refused(format!("{id} is not running on this node"))),
     }

@@ -287,8 +287,10 @@ impl World {
         let resource = self.resource_index(&id);
         let outcome = match verb {
             // A probe reports the state at its end, not at its beginning.
-            Verb::Probe if self.machines[node].monitor.resources[resource].runs => Outcome::running(),
-            Verb::Probe => Outcome::not_running(),
+            Verb::Probe | Verb::IsAlive if self.machines[node].monitor.resources[resource].runs => {
+                Outcome::running()
+            }
+            Verb::Probe | Verb::IsAlive => Outcome::not_running(),
             Verb::MigrateTo
                 if end.outcome.is_success() && self.machines[node].monitor.resources[resource].runs =>
             {

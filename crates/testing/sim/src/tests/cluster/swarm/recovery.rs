@@ -90,6 +90,11 @@ impl World {
         self.repair_databases(began_us);
         self.check_assets(&config)?;
         self.check_replicas()?;
+        let state = &self.daemons[leader].state;
+        let mut removed = state.groups.iter().filter(|(name, _)| state.spec.group(name).is_none());
+        if let Some((name, record)) = removed.find(|(_, record)| !record.ownerships.is_empty()) {
+            return Err(format!("the removed group {name} still has the owners {:?}", record.ownerships));
+        }
         // Such a resource still serves clients, until its termination is retried. Its group may have been removed.
         let has_unstopped = |node: &usize| {
             let groups = self.daemons[*node].runner.report(0).groups;

@@ -1,0 +1,49 @@
+//! The settings under which the cluster monitors a group, but does not start, stop or move it.
+
+use model::GroupName;
+use model::desired::GroupSpec;
+use model::stored::ClusterState;
+
+/// A setting that keeps a group in maintenance mode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Maintenance {
+    /// The group's key `unmanaged`.
+    Unmanaged,
+    /// The cluster's key `maintenance`.
+    Configured,
+    /// `steadfast maintenance on`.
+    Cluster,
+    /// `steadfast maintenance on GROUP`.
+    Group,
+}
+
+impl Maintenance {
+    /// The first setting that applies to the group, in the order of the variants.
+    pub fn of_group(state: &ClusterState, group: &GroupSpec) -> Option<Self> {
+        let is_requested = || state.groups.get(&group.name).is_some_and(|record| record.maintenance);
+        match () {
+            () if group.policy.unmanaged => Some(Self::Unmanaged),
+            () if state.spec.maintenance => Some(Self::Configured),
+            () if state.maintenance => Some(Self::Cluster),
+            () => is_requested().then_some(Self::Group),
+        }
+    }
+
+    /// The command or the edit that ends this setting.
+    pub fn describe_end(self, group: &GroupName) -> String {
+        match self {
+            Self::Unmanaged => "`unmanaged = false` in the cluster configuration".to_owned(),
+            Self::Configured => "`maintenance = false` in the cluster configuration".to_owned(),
+            Self::Cluster => "`steadfast maintenance off`".to_owned(),
+            Self::Group => format!("`steadfast maintenance off {group}`"),
+        }
+    }
+}
+
+/// Appends the remedy to the reason why a group is not online, if maintenance mode prevents its recovery.
+pub fn with_maintenance_remedy(state: &ClusterState, group: &GroupSpec, reason: &str) -> String {
+    match Maintenance::of_group(state, group) {
+        Some(setting) => format!("{reason}; its recovery waits for {}", setting.describe_end(&group.name)),
+        None => reason.to_owned(),
+    }
+}
