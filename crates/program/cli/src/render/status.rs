@@ -219,6 +219,22 @@ mod tests {
     }
 
     #[test]
+    fn node_with_several_damaged_files_is_one_problem() {
+        let mut sample = load_incidents().remove("healthy").unwrap();
+        let mut entry = samples::alarms().nodes.into_iter().flat_map(|node| node.not_ready).next().unwrap();
+        let text = format!("{} (and 2 more; see `steadfast component diff n2`)", entry.reason);
+        sample.alarms.push(api::Alarm {
+            event: events::ComponentBroken::ENTRY.id,
+            node: "n2".to_owned(),
+            text,
+        });
+        entry.reason += " (and 1 more)";
+        sample.nodes[1].not_ready.push(entry);
+        let text = paint(&status(&sample, None), false);
+        assert!(text.starts_with("WARNING: 1 problem;") && text.contains("[alarm 21010]"), "{text}");
+    }
+
+    #[test]
     fn each_broken_standby_appears_once() {
         let sample = &load_incidents()["broken_standbys"];
         let text = paint(&status(sample, None), false);

@@ -146,10 +146,13 @@ fn readiness_problems(status: &Status) -> impl Iterator<Item = Problem<'_>> {
     status.nodes.iter().flat_map(|node| {
         node.not_ready.iter().map(|entry| {
             let title = format!("{} is not ready for {}", node.name, nodes::readiness_subject(entry));
+            // The alarm counts the further differences of the whole node, and the entry those of its resources.
+            let first_difference =
+                entry.reason.rsplit_once(" (and ").map_or(entry.reason.as_str(), |(first, _)| first);
             Problem::new(Severity::Risk, &title, &entry.reason, "doctor").restated_by(
                 None,
                 Some(&node.name),
-                &entry.reason,
+                first_difference,
             )
         })
     })
