@@ -32,10 +32,14 @@ impl Drop for Installer {
 }
 
 fn hold_dpkg_lock(node: Node<'_>) -> Installer {
-    let script = "import fcntl, time; lock = open('/var/lib/dpkg/lock-frontend', 'w'); \
+    hold_lock(node, "/var/lib/dpkg/lock-frontend")
+}
+
+fn hold_lock(node: Node<'_>, path: &str) -> Installer {
+    let script = "import fcntl, sys, time; lock = open(sys.argv[1], 'w'); \
                     fcntl.lockf(lock, fcntl.LOCK_EX); print('taken', flush=True); time.sleep(3600)";
     let command = node.host().command("python3");
-    let mut started = command.args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut started = command.args(["-c", script, path]).stdout(Stdio::piped()).spawn().unwrap();
     let mut output = [0; 5];
     started.stdout.as_mut().unwrap().read_exact(&mut output).unwrap();
     Installer(started)
@@ -157,7 +161,7 @@ fn repair_and_scan_find_damage_that_a_node_has_not_recorded() {
     let [n1, n2, n3] = cluster.all();
     set_up_validated(&cluster, &shelf);
     // While a package manager runs, the damage only lowers the readiness.
-    let _installer = hold_dpkg_lock(n2);
+    let _installer = hold_lock(n2, "/var/lib/dpkg/lock");
     break_library(n2);
     eventually("the installation is reported", || !lowered(n1, "n2").is_empty());
     let planned = n1.run("repair --dry-run").exited(3).stdout;
