@@ -43,7 +43,9 @@ impl Maintenance {
 /// Appends the remedy to the reason why a group is not online, if maintenance mode prevents its recovery.
 pub fn with_maintenance_remedy(state: &ClusterState, group: &GroupSpec, reason: &str) -> String {
     match Maintenance::of_group(state, group) {
-        Some(setting) => format!("{reason}; its recovery waits for {}", setting.describe_end(&group.name)),
+        Some(setting) => {
+            format!("{reason}; the cluster recovers it after {}", setting.describe_end(&group.name))
+        }
         None => reason.to_owned(),
     }
 }

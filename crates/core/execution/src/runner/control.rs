@@ -213,6 +213,16 @@ impl<'r> ResourceControl<'r> {
         true
     }
 
+    /// Repeats the stop of an agent that was killed, for example together with its monitor, and terminates any other
+    /// resource. A termination only kills an agent's processes, so it would leave its address or mount behind.
+    pub(super) fn continue_failed_stop(&mut self, outcome: &Outcome) {
+        let resource = self.resource_mut();
+        let was_killed = outcome.verdict == CallVerdict::Failed { failure: Failure::Crashed };
+        let is_repeated =
+            was_killed && resource.spec.kind.is_agent() && resource.lifecycle.take_stop_repetition();
+        self.call(if is_repeated { Verb::Offline } else { Verb::Terminate });
+    }
+
     pub(super) fn mark_online(&mut self, role: Option<Role>, outcome: &Outcome) {
         if role == Some(Role::Primary) {
             self.local.primary = true;

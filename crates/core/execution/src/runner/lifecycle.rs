@@ -3,6 +3,9 @@
 use model::{Generation, Moment, ResourceName};
 use planner::State;
 
+/// How often an interrupted stop is repeated. An agent that crashes in every stop must still be terminated.
+const STOP_REPETITIONS_MAX: u8 = 2;
+
 /// The phase of a group on this node. Unless it is closed, the ownership of this generation may have effects.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -158,11 +161,13 @@ pub(super) struct ResourceLifecycle {
     /// In [`State::StopFailed`], the time of the next termination. In [`State::Failed`], the earliest time of the next
     /// [check](super::rechecks), unless the failure was injected. `None` in all other states.
     retry_at: Option<Moment>,
+    /// Since the last transition; at most [`STOP_REPETITIONS_MAX`].
+    stop_repetitions: u8,
 }
 
 impl Default for ResourceLifecycle {
     fn default() -> Self {
-        Self { state: State::Unknown, retry_at: None }
+        Self { state: State::Unknown, retry_at: None, stop_repetitions: 0 }
     }
 }
 
@@ -175,11 +180,19 @@ impl ResourceLifecycle {
         let (sources, target) = transition.states();
         debug_assert!(sources.contains(&self.state), "{transition:?} is impossible while {:?}", self.state);
         self.state = target;
+        self.stop_repetitions = 0;
         self.retry_at = match transition {
             Transition::FailStop(retry_at) => Some(retry_at),
             Transition::Fail => Some(Moment::default()),
             _ => None,
         };
+    }
+
+    /// Counts a repetition of the stop. Returns `false` if none is left.
+    pub(super) fn take_stop_repetition(&mut self) -> bool {
+        let is_left = self.stop_repetitions < STOP_REPETITIONS_MAX;
+        self.stop_repetitions += u8::from(is_left);
+        is_left
     }
 
     pub(super) fn is_termination_due(&self, now: Moment) -> bool {

@@ -8,6 +8,8 @@ use super::outcomes::{exit_reason, is_stopped, outcome_text, status_text};
 use super::rechecks;
 use super::role_recovery::Recovery;
 use super::{Clock, Effect, Notice, Runner};
+use crate::protection::is_confined_agent;
+use model::desired::Exclusive;
 use model::{GroupName, Moment, ResourceName};
 use planner::State;
 use resource_api::outcome::{CallVerdict, Role};
@@ -82,7 +84,7 @@ impl Runner {
             Verb::IsAlive => control.on_is_alive_result(clock.boot, outcome),
             Verb::Validate => control.on_validate_result(clock, outcome),
             Verb::Offline | Verb::Terminate if is_stopped(outcome) => self.mark_offline(id),
-            Verb::Offline => self.call_monitor(&id.group, &id.resource, Verb::Terminate),
+            Verb::Offline => control.continue_failed_stop(outcome),
             Verb::Terminate => {
                 if state == State::Unknown {
                     control.transition(Transition::Stop);
@@ -210,8 +212,12 @@ impl Runner {
     fn on_found_stopped(&mut self, id: &ResourceId) {
         self.outbox.push(Effect::Notify(Notice::StoppedWithoutDaemon(id.clone())));
         let Some(mut control) = self.control(&id.group, &id.resource) else { return };
-        if control.resource().may_have_remnants() && !control.may_still_receive() {
-            // The state stays unknown. The group may run elsewhere by now, and must not count as found twice.
+        let resource = control.resource();
+        // After a takeover, a late stop could undo an external effect of the new owner, such as a route.
+        let may_be_taken_over =
+            is_confined_agent(&resource.spec) || resource.spec.exclusive == Exclusive::None;
+        if resource.may_have_remnants() && !may_be_taken_over && !control.may_still_receive() {
+            // The state stays unknown, so the leader does not count the resource as found running.
             control.call(Verb::Offline);
         } else {
             self.mark_offline(id);
@@ -262,7 +268,9 @@ impl Runner {
                 !is_changed && self.restart_as_primary(clock, group, name)
             }
             _ => {
-                self.call_monitor(group, name, Verb::Terminate);
+                if let Some(mut control) = self.control(group, name) {
+                    control.continue_failed_stop(outcome);
+                }
                 false
             }
         };

@@ -44,7 +44,7 @@ fn commands_name_the_maintenance_mode_that_defers_them() {
     n1.ok("resource fail web/r");
     wait_for_state(n1, GroupState::Failed);
     let status = n1.ok("status");
-    assert!(status.contains("its recovery waits for `steadfast maintenance off`"), "{status}");
+    assert!(status.contains("the cluster recovers it after `steadfast maintenance off`"), "{status}");
     n1.run("resource restart web/r").refused(&["web/r is failed", "`steadfast maintenance off`"]);
     n1.ok("maintenance off");
     wait_for_state(n1, GroupState::Online);

@@ -61,7 +61,7 @@ mod hung_services;
 mod import;
 mod in_process;
 mod incident_messages;
-mod interrupted_start;
+mod interrupted_actions;
 mod keepalived;
 mod keepalives;
 mod large_cluster;

@@ -139,6 +139,17 @@ fn agent_or_plugin_whose_start_was_interrupted_is_stopped_before_the_release() {
 }
 
 #[test]
+fn agent_that_another_node_may_have_taken_over_gets_no_late_stop() {
+    for exclusive in [Exclusive::Gate, Exclusive::None] {
+        let mut spec = spec(&[("app", "ocf:own:app")]);
+        spec.groups[0].resources[0].exclusive = exclusive;
+        let mut node = successor(&spec, &database(3, &spec, &spec));
+        node.finish_call(&Outcome::not_running());
+        assert_eq!((node.state("app"), node.calls.len()), (State::Offline, 0), "{exclusive:?}");
+    }
+}
+
+#[test]
 fn remnants_that_cannot_be_removed_keep_the_ownership() {
     let spec = spec(&[("app", "ocf:own:app")]);
     let mut node = successor(&spec, &database(3, &spec, &spec));

@@ -238,3 +238,17 @@ fn newcomer_fails_alone_and_is_retried_after_backoff_or_clear() {
     assert_eq!(node.finish_call(&Outcome::done()), "online new");
     assert_eq!((node.state("new"), node.state("d")), (State::Online, State::Online));
 }
+
+#[test]
+fn killed_stop_of_an_agent_is_repeated_twice_before_the_termination() {
+    let mut node = TestNode::running(&spec(&[("app", "ocf:own:app")]));
+    for _ in 0..2 {
+        node.order(Action::Stop, Some("app"), 1).unwrap();
+        for _ in 0..3 {
+            assert_eq!(node.finish_call(&Outcome::failed(Failure::Crashed, "killed")), "offline app");
+        }
+        assert_eq!(node.finish_call(&Outcome::done()), "terminate app");
+        node.order(Action::Start, Some("app"), 1).unwrap();
+        node.finish_call(&Outcome::done());
+    }
+}
