@@ -3,8 +3,9 @@
 use model::{Generation, Moment, ResourceName};
 use planner::State;
 
-/// How often an interrupted stop is repeated. An agent that crashes in every stop must still be terminated.
-const STOP_REPETITIONS_MAX: u8 = 2;
+/// How often an interrupted stop is repeated. After a restart of the daemon, the previous monitor alone kills up to two stops
+/// when its lease expires, and further faults may follow. An agent that crashes in every stop must still be terminated.
+const STOP_REPETITIONS_MAX: u8 = 8;
 
 /// The phase of a group on this node. Unless it is closed, the ownership of this generation may have effects.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

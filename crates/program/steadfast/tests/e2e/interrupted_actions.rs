@@ -53,7 +53,10 @@ fn stop_of_an_agent_is_repeated_after_the_monitor_was_killed() {
     apply_with_hanging(n1, "stop");
     wait_until_group_on(n1, "web", "n1");
     n1.ok("resource restart web/app");
+    for _ in 0..2 {
+        n1.sh(&format!("touch /run/hang-stop; kill -KILL {}", wait_until_action_hangs(n1)));
+    }
     n1.sh(&format!("kill -KILL {}", wait_until_action_hangs(n1)));
     eventually("the restart", || n1.try_sh("test -e /run/server").code == Some(0));
-    assert_eq!(n1.sh("xargs </run/actions").trim(), "start stop stop start");
+    assert_eq!(n1.sh("xargs </run/actions").trim(), "start stop stop stop stop start");
 }

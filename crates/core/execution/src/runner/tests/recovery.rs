@@ -240,11 +240,11 @@ fn newcomer_fails_alone_and_is_retried_after_backoff_or_clear() {
 }
 
 #[test]
-fn killed_stop_of_an_agent_is_repeated_twice_before_the_termination() {
+fn killed_stop_of_an_agent_is_repeated_eight_times_before_the_termination() {
     let mut node = TestNode::running(&spec(&[("app", "ocf:own:app")]));
     for _ in 0..2 {
         node.order(Action::Stop, Some("app"), 1).unwrap();
-        for _ in 0..3 {
+        for _ in 0..9 {
             assert_eq!(node.finish_call(&Outcome::failed(Failure::Crashed, "killed")), "offline app");
         }
         assert_eq!(node.finish_call(&Outcome::done()), "terminate app");
