@@ -344,6 +344,11 @@ impl Run<'_> {
         // The acknowledged eviction also proves that the remaining members have the whole database.
         self.repeat_command("evict", |run| run.administer(&format!("node evict {member}")))?;
         self.cluster.erase_data(member)?;
+        if self.cluster.without_quorum && !self.cluster.topology.is_witness(member) {
+            self.repeat_command("confirm-down", |run| {
+                run.administer(&format!("node confirm-down {member}"))
+            })?;
+        }
         self.boot(member)?;
         self.cluster.erase_replica(member)?;
         self.repeat_command("join", |run| {
