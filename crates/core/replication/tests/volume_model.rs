@@ -43,6 +43,8 @@ enum Action {
     Handshake,
     FinishResync,
     LoseLink,
+    /// The upkeep no longer wants the link, as in a pause or after an attempt to connect has timed out.
+    AbandonLink,
     /// An administrator disconnects a replica without `--force`.
     DisconnectOrderly,
     Reboot,
@@ -53,8 +55,10 @@ const STEPS: [Action; 10] = {
     use Action::*;
     [Write, BeginEpoch, Promote, Demote, Request, Commit, Resume, Upkeep, Handshake, FinishResync]
 };
-const DISTURBANCES: [Action; 5] =
-    [Action::Designate, Action::LoseLink, Action::DisconnectOrderly, Action::Reboot, Action::FailDisk];
+const DISTURBANCES: [Action; 6] = {
+    use Action::*;
+    [Designate, LoseLink, AbandonLink, DisconnectOrderly, Reboot, FailDisk]
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Progress {
@@ -209,8 +213,7 @@ impl World {
         self.change_record(me, ReplicaChange::SetMembers { members })
     }
 
-    fn run_upkeep(&mut self, me: usize, variant: Variant) -> Option<()> {
-        let replica = self.replica(me);
+    fn run_upkeep(&mut self, me: usize, replica: Replica, variant: Variant) -> Option<()> {
         match replica.next_step() {
             // The promotion holds the lock.
             _ if self.nodes[me].progress == Progress::Promoting => return None,
@@ -283,7 +286,10 @@ impl World {
                 self.nodes[me] =
                     Node { role: Role::Primary, progress: Progress::Idle, peer_disk: Disk::Outdated, ..node };
             }
-            Action::Upkeep => self.run_upkeep(me, variant)?,
+            Action::Upkeep => self.run_upkeep(me, replica, variant)?,
+            Action::AbandonLink if node.link == Link::Configured => {
+                self.run_upkeep(me, Replica { link: Link::Obsolete, ..replica }, variant)?;
+            }
             Action::Handshake => self.shake_hands(me)?,
             Action::FinishResync
                 if node.disk == Disk::Inconsistent && self.current_disks(me).count() == 1 =>

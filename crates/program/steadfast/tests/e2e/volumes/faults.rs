@@ -121,6 +121,32 @@ fn damage_and_verify(primary: Node<'_>, damaged: Node<'_>) {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
+fn volume_restarts_a_hung_handshake_on_either_node_and_keeps_reporting_differences() {
+    let cluster = own_kernels!(2 of 3);
+    let [n1, n2] = start_pair(&cluster);
+    let generation = n1.group("app").generation;
+    // DRBD's receiver then sleeps in each handshake for longer than its peer waits.
+    let hang_handshake = |hung: Node<'_>, peer: Node<'_>| {
+        let read_link = "read -r own other _ </run/steadfast-volumes/srv-data/link || true";
+        hung.sh(&format!(
+            "{read_link}; drbdsetup net-options ipv4:$own ipv4:$other --socket-check-timeout=300"
+        ));
+        peer.sh(&format!("{read_link}; drbdsetup disconnect ipv4:$own ipv4:$other --force"));
+        wait_for_alarm(n1, "cannot reach n1");
+    };
+    hang_handshake(n1, n2);
+    wait_until_green(n1);
+
+    damage_and_verify(n1, n2);
+    hang_handshake(n2, n1);
+    wait_for_alarm(n1, "in both directions; the verification has found blocks that differ");
+    wait_for_alarm(n1, "a resynchronization has overwritten blocks");
+    assert_eq!(n1.group("app").generation, generation);
+    assert_records(n1, &read_acknowledged(n1));
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
 fn volume_promotes_a_differing_replica_only_with_consent_and_reports_that_it_was_overwritten() {
     let cluster = own_kernels!(2 of 3);
     let [n1, n2] = start_pair(&cluster);

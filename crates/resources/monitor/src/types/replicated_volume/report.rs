@@ -3,7 +3,7 @@
 use super::link::{Endpoints, find_partner};
 use super::observation::Observation;
 use super::replica::LocalReplica;
-use crate::types::drbd::status::{Connection, Disk};
+use crate::types::drbd::status::{Connection, Disk, Status};
 use model::GroupName;
 use model::stored::{ReplicationReport, ReplicationState};
 use replication::volume::{Integrity, Standing};
@@ -17,6 +17,8 @@ use volume_storage::run_blocking;
 const CONNECT_RETRY_DELAY: Duration = Duration::from_secs(4);
 /// A replica reports a connection that does not succeed within this time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// An attempt to connect is abandoned after this time. DRBD's receiver can hang with its port open, and has no timeout for that.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// One refusal is normal if the nodes learn of a new secret at different times.
 const REFUSALS_MAX: u32 = 1;
 
@@ -36,6 +38,13 @@ impl LinkHistory {
         } else if found.endpoints.is_some() {
             self.waiting_since.get_or_insert_with(Instant::now);
         }
+    }
+
+    /// Whether DRBD has tried for too long to connect, so that it should start again.
+    pub(super) fn has_attempt_timed_out(&self, status: &Status) -> bool {
+        let began = self.attempted_at.or(self.waiting_since);
+        let is_trying = !status.is_standalone() && !status.is_connected();
+        is_trying && began.is_some_and(|began| began.elapsed() >= ATTEMPT_TIMEOUT)
     }
 
     /// Returns whether an attempt is due.
@@ -72,15 +81,15 @@ impl Reporter<'_> {
         let problem = trouble.map(|error| error.to_string()).or_else(|| self.describe_disk(state));
         let is_verified = report.is_verified && status.is_connected();
         let settings = settings.filter(|_| status.is_connected());
+        let problem = problem.or_else(|| self.describe_link()).or(settings);
+        // The repair of another problem can overwrite the blocks that differ, so it must not hide them.
+        let problems: Vec<_> = problem.into_iter().chain(self.describe_integrity()).collect();
         Ok(ReplicationReport {
             state,
             identity: report.identity.filter(|_| state != ReplicationState::Empty),
             // Members that start together are compared, so that one that was restored from a snapshot does not win.
             position: (state == ReplicationState::Disconnected && !is_verified).then_some(stored.position),
-            problem: problem
-                .or_else(|| self.describe_link())
-                .or(settings)
-                .or_else(|| self.describe_integrity()),
+            problem: (!problems.is_empty()).then(|| problems.join("; ")),
             is_verified,
             ..report
         })

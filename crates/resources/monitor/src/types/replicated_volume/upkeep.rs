@@ -2,7 +2,7 @@
 
 mod chores;
 
-use super::link::{Endpoints, derive_secret};
+use super::link::{Endpoints, derive_secret, find_partner};
 use super::link_pause::{Backlog, LinkPause};
 use super::observation::Observation;
 use super::probe_write::ProbeWrite;
@@ -212,7 +212,9 @@ impl Upkeep {
         self.run.pause.note_write(status, write_wait, Instant::now());
         self.run.pause.note_backlog(Backlog::of_primary(status), Instant::now());
         let pause = self.run.pause.length_at(Instant::now()).filter(|_| status.is_primary);
-        let wanted = Endpoints::select(view, &replica.settings).filter(|_| pause.is_none());
+        let is_stuck =
+            find_partner(view).is_some_and(|peer| peer.is_up) && self.run.link.has_attempt_timed_out(status);
+        let wanted = Endpoints::select(view, &replica.settings).filter(|_| pause.is_none() && !is_stuck);
         let stepped = self.take_step(view, found, wanted).await;
         let trouble = match stepped {
             Ok(None) => self.run.chores.perform(&replica, view, found).await.err(),
