@@ -102,6 +102,27 @@ fn missing_unversioned_symbol_is_detected() {
     assert!(problem.library().unwrap().ends_with("libhelper.so.3.2"));
 }
 
+/// LLD, which links Rust programs, puts other tables between the symbols and their names.
+#[test]
+fn file_without_exports_is_checked_whatever_follows_its_symbols() {
+    let script = "SECTIONS { .other : { FILL(0x10101010); BYTE(0x10); . += 96; } } INSERT AFTER .dynsym;";
+    for calls in ["-fplt", "-fno-plt"] {
+        let fixture = Fixture::new();
+        fs::write(fixture.path("layout"), script).unwrap();
+        let linker = "-Wl,-rpath,$ORIGIN,--hash-style=gnu,-T,layout";
+        let options = ["-L.", "-l:libhelper.so.4", "-fvisibility=hidden", "-nostartfiles", calls, linker];
+        fixture.compile_library("plugin.so", USES_HELPER, &options);
+        assert_eq!(fixture.problems(), [], "{calls}");
+        fixture.compile_library("libhelper.so.4.0", "int helper_old(void) { return 3; }", &HELPER);
+        assert!(matches!(fixture.problem(), Problem::MissingSymbol { symbol, .. } if symbol == "helper_new"));
+    }
+}
+
+#[test]
+fn running_program_is_loadable() {
+    assert_eq!(check(&std::env::current_exe().unwrap()).problems, []);
+}
+
 #[test]
 fn version_mismatch_reports_expected_and_found() {
     let fixture = Fixture::new();

@@ -1,6 +1,6 @@
 //! Parses bytes into an [`Image`].
 
-use super::symbols::{self, Tables};
+use super::symbols::{self, Relocations, Tables};
 use super::{Image, Machine};
 use object::elf::{self, DynamicTag};
 use object::read::elf::{Dyn as _, FileHeader, ProgramHeader as _};
@@ -104,7 +104,7 @@ fn parse_image<Elf: FileHeader<Endian = Endianness>>(
     };
     let tables = Tables {
         symbols: at(elf::DT_SYMTAB).ok_or("its table of symbols is not in it: it may be cut off")?,
-        to_strings: value(elf::DT_STRTAB).zip(value(elf::DT_SYMTAB)).and_then(|(a, b)| a.checked_sub(b)),
+        relocations: relocation_tables(&memory, value),
         hash: at(elf::DT_HASH),
         gnu_hash: at(elf::DT_GNU_HASH),
         versym: at(elf::DT_VERSYM),
@@ -114,6 +114,25 @@ fn parse_image<Elf: FileHeader<Endian = Endianness>>(
     };
     symbols::read::<Elf>(&mut image, &tables, endian)?;
     Ok(image)
+}
+
+/// `value` looks up an entry of the dynamic table.
+fn relocation_tables<'data, Elf: FileHeader>(
+    memory: &Segments<'data, Elf>,
+    value: impl Fn(DynamicTag) -> Option<u64>,
+) -> Vec<Relocations<'data>> {
+    let bytes = |address, size| memory.from(value(address)?)?.get(..usize::try_from(value(size)?).ok()?);
+    let has_addends = value(elf::DT_PLTREL) == u64::try_from(elf::DT_RELA.0).ok();
+    let tables = [
+        bytes(elf::DT_REL, elf::DT_RELSZ).map(Relocations::Rel),
+        bytes(elf::DT_RELA, elf::DT_RELASZ).map(Relocations::Rela),
+        bytes(elf::DT_JMPREL, elf::DT_PLTRELSZ).map(if has_addends {
+            Relocations::Rela
+        } else {
+            Relocations::Rel
+        }),
+    ];
+    tables.into_iter().flatten().collect()
 }
 
 /// The string table at the start of `bytes`. `size` is the value of `DT_STRSZ`.

@@ -4,8 +4,9 @@ use super::read::Strings;
 use super::{Definition, Image, NeededSymbol, NeededVersion};
 use object::Endianness;
 use object::elf;
+use object::pod::slice_from_all_bytes;
 use object::read::ReadRef as _;
-use object::read::elf::{FileHeader, GnuHashTable, HashTable, Sym as _};
+use object::read::elf::{FileHeader, GnuHashTable, HashTable, Rel as _, Rela as _, Sym as _};
 use std::collections::HashMap;
 
 /// Maximum number of symbols read. The largest library that Debian ships has 200,000.
@@ -15,11 +16,32 @@ const SYMBOLS_MAX: usize = 4 << 20;
 /// bounds the traversal. Debian's C library has about a hundred.
 const RECORDS_MAX: usize = 65_536;
 
-/// The tables of a file. Each slice extends from the start of the table to the end of its segment.
+/// The bytes of a whole relocation table, by the format of its entries.
+pub(super) enum Relocations<'data> {
+    Rel(&'data [u8]),
+    Rela(&'data [u8]),
+}
+
+impl Relocations<'_> {
+    fn highest_symbol_index<Elf: FileHeader>(&self, endian: Elf::Endian) -> Option<u32> {
+        /// That architecture orders the fields differently, and is not supported.
+        const IS_MIPS64EL: bool = false;
+        match self {
+            Self::Rel(bytes) => {
+                slice_from_all_bytes::<Elf::Rel>(bytes).ok()?.iter().map(|entry| entry.r_sym(endian)).max()
+            }
+            Self::Rela(bytes) => {
+                let entries = slice_from_all_bytes::<Elf::Rela>(bytes).ok()?;
+                entries.iter().map(|entry| entry.r_sym(endian, IS_MIPS64EL)).max()
+            }
+        }
+    }
+}
+
+/// The tables of a file. Each plain slice extends from the start of the table to the end of its segment.
 pub(super) struct Tables<'data> {
     pub(super) symbols: &'data [u8],
-    /// Distance from the symbol table to the string table, in bytes.
-    pub(super) to_strings: Option<u64>,
+    pub(super) relocations: Vec<Relocations<'data>>,
     pub(super) hash: Option<&'data [u8]>,
     pub(super) gnu_hash: Option<&'data [u8]>,
     pub(super) versym: Option<&'data [u8]>,
@@ -150,16 +172,16 @@ fn read_version_needs(
 }
 
 /// Determines the number of symbols, which the symbol table does not record. Either hash table provides it, except
-/// a GNU hash table if nothing is exported. The fallback assumes the usual layout, in which the string table follows.
+/// a GNU hash table if nothing is exported. The loader then reads only the symbols that relocations refer to.
 fn count_symbols<Elf: FileHeader<Endian = Endianness>>(tables: &Tables<'_>, endian: Endianness) -> usize {
     let sysv = tables.hash.and_then(|data| HashTable::<Elf>::parse(endian, data).ok());
     let gnu = tables.gnu_hash.and_then(|data| GnuHashTable::<Elf>::parse(endian, data).ok());
     let hashed = sysv.map(|table| table.symbol_table_length());
     let hashed = hashed.or_else(|| gnu.and_then(|table| table.symbol_table_length(endian)));
-    let laid_out = || {
-        let bytes = usize::try_from(tables.to_strings?).ok()?;
-        Some(bytes.min(tables.symbols.len()) / size_of::<Elf::Sym>())
+    let relocated = || {
+        let indexes = tables.relocations.iter().filter_map(|table| table.highest_symbol_index::<Elf>(endian));
+        indexes.max().map(|index| index.saturating_add(1))
     };
-    let count = hashed.and_then(|count| usize::try_from(count).ok()).or_else(laid_out);
+    let count = hashed.or_else(relocated).and_then(|count| usize::try_from(count).ok());
     count.unwrap_or(0).min(SYMBOLS_MAX)
 }
