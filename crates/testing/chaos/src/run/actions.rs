@@ -418,6 +418,7 @@ impl Run<'_> {
                 self.timeline
                     .print(format_args!("  {node} was paused after two watchdog resets, and is resumed"));
                 self.resumed_pauses.insert(node, pauses);
+                self.last_action = self.timeline.now();
             }
         }
     }

@@ -48,6 +48,14 @@ impl Run<'_> {
             _ => Role::Owner,
         };
         match (fault, self.resolve(role, &nodes)) {
+            (BrokenAssumption::ChangeMacAddress(_), Some(node))
+                if self.cluster.host(node).has_own_kernel() =>
+            {
+                announce(
+                    "skipped, because user-mode Linux cannot change the MAC address of a running interface",
+                );
+                Ok(())
+            }
             (BrokenAssumption::ChangeMacAddress(_), Some(node)) => {
                 announce(&format!("change the MAC address of {node}"));
                 self.change_mac_address(node, step)

@@ -101,8 +101,22 @@ impl Run<'_> {
 
     /// Waits for the cluster, and then for its consumers. No condition may be active.
     pub(super) fn await_recovery(&mut self) -> Result<(), Error> {
+        self.await_boots()?;
         self.await_healthy_cluster()?;
         self.check_consumers()
+    }
+
+    /// Waits for the nodes that their watchdog has reset. As after a power loss, the recovery begins when they have booted.
+    fn await_boots(&mut self) -> Result<(), Error> {
+        let (cluster, began) = (self.cluster, self.timeline.now());
+        let is_booting =
+            |node: &&HostId| cluster.host(**node).has_own_kernel() && cluster.shell(**node, ":").is_err();
+        self.wait_until(|run| {
+            let Some(node) = cluster.topology.nodes().iter().find(is_booting) else { return Ok(true) };
+            run.last_action = run.timeline.now();
+            run.episode.check_deadline(began, run.last_action, &format!("{node} has not booted"))?;
+            Ok(false)
+        })
     }
 
     /// Waits until the cluster is fully healthy and has every acknowledged write.
