@@ -52,6 +52,23 @@ fn commands_name_the_maintenance_mode_that_defers_them() {
 
 #[test]
 #[ignore = "cargo xtask test"]
+fn end_of_cluster_maintenance_names_the_setting_that_remains() {
+    let cluster = in_process!(1);
+    let [n1] = cluster.all();
+    let assert_response = |expected: &str| {
+        let response = n1.run("maintenance off").exited(0).stderr;
+        assert!(response.contains(expected), "{response}");
+    };
+    n1.apply(CHAIN).ok();
+    assert_response("no longer in maintenance mode\n");
+    n1.ok("maintenance on web");
+    assert_response("some groups are until `steadfast maintenance off GROUP`");
+    n1.apply(&CHAIN.replace("[cluster]", "[cluster]\nmaintenance = true")).ok();
+    assert_response("stays in maintenance mode until `maintenance = false`");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn health_check_that_recovers_in_maintenance_mode_ends_the_outage() {
     let cluster = formed!(1);
     let [n1] = cluster.all();
