@@ -81,7 +81,11 @@ impl Service for RecordFile {
 
     fn adapt_configuration(&self, text: String) -> String {
         if !self.adds_server {
-            return text;
+            // `podman exec` takes longer than the default timeout on user-mode Linux.
+            return text.replace(
+                "health_command",
+                "health_interval = '60s'\nhealth_timeout = '18s'\nhealth_command",
+            );
         }
         let program = std::env::current_exe().unwrap_or_default();
         text + &format!(

@@ -185,7 +185,7 @@ impl<'a> Run<'a> {
     fn execute_steps(&mut self, steps: &[Step], last_step: &mut u32) -> Result<(), Error> {
         self.apply_configuration(MEMBERS[0])?.context("apply the workload")?;
         self.publish_first_files()?;
-        self.await_healthy_cluster()?;
+        self.await_first_start()?;
         self.cluster.consumers.as_ref().map(|consumers| consumers.start(self.cluster)).transpose()?;
         self.check_consumers()?;
         for step in steps {

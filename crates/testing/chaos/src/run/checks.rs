@@ -35,6 +35,10 @@ const INSTABILITY_TIME_MAX: Duration = Duration::from_secs(600);
 /// The period of the default value of `restarts`.
 const RESTART_LIMIT_PERIOD: Duration = Duration::from_secs(900);
 
+/// The additional time for the first start on nodes with their own kernel. It includes work that no recovery repeats, such as
+/// `initdb`.
+const OWN_KERNEL_SETUP_TIME: Duration = Duration::from_secs(60);
+
 /// A node's own kernel is a process of this machine, and replies to ARP only when it is scheduled.
 const OWN_KERNEL_REPLY_DELAY: Duration = Duration::from_millis(250);
 
@@ -104,6 +108,16 @@ impl Run<'_> {
         self.await_boots()?;
         self.await_healthy_cluster()?;
         self.check_consumers()
+    }
+
+    /// Waits until the workload that has just been applied is healthy.
+    pub(super) fn await_first_start(&mut self) -> Result<(), Error> {
+        if self.cluster.host(MEMBERS[0]).has_own_kernel() {
+            let end = self.timeline.now() + OWN_KERNEL_SETUP_TIME;
+            self.wait_until(|run| Ok(run.find_problem().is_none() || run.timeline.now() >= end))?;
+            self.last_action = self.timeline.now();
+        }
+        self.await_healthy_cluster()
     }
 
     /// Waits for the nodes that their watchdog has reset. As after a power loss, the recovery begins when they have booted.
