@@ -18,6 +18,8 @@ pub(super) fn tool_connection(server: &Server, view: &ReplicationView) -> Operat
     config::create_files_dir(&server.host, view)?;
     // The timeouts of the primary's configuration, databases and roles are meant for applications.
     let mut options = "-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0".to_owned();
+    // The primary would compile the query with which `pg_rewind` lists its files, which takes longer than running it.
+    options.push_str(" -c jit=off");
     // The version of an outside primary is unknown, and may be older than the newest one on this node.
     if server.host.major >= TRANSACTION_TIMEOUT_VERSION_MIN && server.outside_source(view).is_none() {
         options.push_str(" -c transaction_timeout=0");
