@@ -16,6 +16,8 @@ pivot_root . .machine
 cd /
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
+# A completed write is in the page cache outside, which survives the guest. A flush would only wait for this machine's disk.
+for cache in /sys/block/ubd*/queue/write_cache; do echo 'write through' >"$cache"; done
 mount -t devtmpfs devtmpfs /dev
 mount -t tmpfs -o mode=755 tmpfs /run
 mount --bind "$modules" /lib/modules
