@@ -60,7 +60,7 @@ fn end_of_cluster_maintenance_names_the_setting_that_remains() {
         assert!(response.contains(expected), "{response}");
     };
     n1.apply(CHAIN).ok();
-    assert_response("no longer in maintenance mode\n");
+    assert_response("no longer in maintenance mode (revision");
     n1.ok("maintenance on web");
     assert_response("some groups are until `steadfast maintenance off GROUP`");
     n1.apply(&CHAIN.replace("[cluster]", "[cluster]\nmaintenance = true")).ok();

@@ -153,7 +153,7 @@ fn volume_promotes_a_differing_replica_only_with_consent_and_reports_that_it_was
     damage_and_verify(n1, n2);
     n1.run("group move app --to n2").refused(&["n2 may have outdated or damaged data"]);
     wait_for_alarm(n1, "group app is unprotected");
-    wait_for_alarm(n1, "to keep the data of n1, run `steadfast group reclone app --on n2`");
+    wait_for_alarm(n1, "to keep the data of n1, run `steadfast group reclone app.volume --on n2`");
     n1.ok("group reclone app --on n2");
     wait_until_green(n1);
 
@@ -167,7 +167,7 @@ fn volume_promotes_a_differing_replica_only_with_consent_and_reports_that_it_was
     damage_and_verify(n1, n1);
     wait_for_alarm(
         n1,
-        "stop the daemon on n1, and run `steadfast group promote app --on n2 --accept-data-loss`",
+        "stop the daemon on n1, and run `steadfast group promote app.volume --on n2 --accept-data-loss`",
     );
     let acknowledged = read_acknowledged(n1);
     n1.sh("systemctl stop steadfast");
