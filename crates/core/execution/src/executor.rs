@@ -379,7 +379,6 @@ impl ExecutorInputs<'_> {
         let mut held: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
         let mut ended: BTreeMap<NodeId, Vec<(GroupName, Generation)>> = BTreeMap::new();
         for (group, record) in &self.state.groups {
-            let is_clone = self.state.spec.group(group).is_some_and(|spec| spec.policy.clones.is_some());
             for (node, copy) in &record.ownerships {
                 let lost = self
                     .availabilities
@@ -389,25 +388,7 @@ impl ExecutorInputs<'_> {
                     OwnershipStage::Held if lost => {
                         held.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
-                    // No new ownership replaces those of an aborted migration, so each of them must be released.
-                    OwnershipStage::Revoked if record.migration.is_some() => {
-                        let has_ended = match lost {
-                            true => (self.may_take_over)(group, *node),
-                            false => self.is_confirmed_stopped(group, *node),
-                        };
-                        if has_ended {
-                            ended.entry(*node).or_default().push((group.clone(), copy.generation));
-                        }
-                    }
-                    OwnershipStage::Revoked if lost && is_clone && (self.may_take_over)(group, *node) => {
-                        ended.entry(*node).or_default().push((group.clone(), copy.generation));
-                    }
-                    OwnershipStage::Revoked
-                        if !lost
-                            && !is_clone
-                            && !(self.may_take_over)(group, *node)
-                            && self.is_confirmed_stopped(group, *node) =>
-                    {
+                    OwnershipStage::Revoked if self.should_release(group, *node, lost) => {
                         ended.entry(*node).or_default().push((group.clone(), copy.generation));
                     }
                     _ => {}
@@ -422,6 +403,20 @@ impl ExecutorInputs<'_> {
                 (RequestKey::Node(node, false), Dispatch::Free { node, ownerships })
             }),
         )
+    }
+
+    /// Whether a revoked ownership has ended, and no new ownership will replace it.
+    fn should_release(&self, group: &GroupName, node: NodeId, is_lost: bool) -> bool {
+        let spec = self.state.spec.group(group);
+        let is_clone = spec.is_some_and(|spec| spec.policy.clones.is_some());
+        let is_migrating = self.state.groups.get(group).is_some_and(|record| record.migration.is_some());
+        let may_take_over = || (self.may_take_over)(group, node);
+        if is_lost {
+            return (is_migrating || is_clone) && may_take_over();
+        }
+        // No new ownership replaces those of an aborted migration or of a removed group.
+        let is_replaceable = spec.is_some() && !is_migrating && (is_clone || may_take_over());
+        !is_replaceable && self.is_confirmed_stopped(group, node)
     }
 
     /// Whether a node has applied every revocation and reports that the group is neither open nor running there.
