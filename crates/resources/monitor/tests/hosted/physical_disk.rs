@@ -83,6 +83,12 @@ fn list_loop_devices(host: &Host) -> String {
     run_on(host, "losetup", &["--associated", IMAGE])
 }
 
+/// The kernel defers the detachment while any process of the machine has the device open, as `losetup` in another test does.
+fn wait_until_detached(host: &Host) {
+    let is_detached = || list_loop_devices(host).is_empty().then_some(());
+    lab::wait_for("the loop device to be detached", TEST_TIMEOUT, is_detached).unwrap();
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn disk_completes_lifecycle() {
@@ -118,7 +124,7 @@ fn check_lifecycle(name: &str, mkfs: &[&str]) {
     }
     assert_eq!(client.call(Verb::Offline), Outcome::done());
     assert_eq!(client.call(Verb::Probe), Outcome::not_running());
-    assert_eq!(list_loop_devices(n1), "", "the loop device is detached");
+    wait_until_detached(n1);
     check_done(&client.call(Verb::Online));
     assert_eq!(run_on(n1, "cat", &["/srv/data/file"]), "kept");
     assert_eq!(client.call(Verb::Terminate), Outcome::done());
@@ -177,7 +183,7 @@ fn invalid_device_file_system_or_mount_point_is_rejected() {
     assert_eq!(client.call(Verb::Probe).verdict, CallVerdict::NotRunning);
     assert_eq!(client.call(Verb::Offline), Outcome::done(), "a foreign mount is left alone");
     run_on(n1, "mountpoint", &["-q", MOUNT_POINT]);
-    assert_eq!(list_loop_devices(n1), "");
+    wait_until_detached(n1);
 }
 
 #[test]
