@@ -1,6 +1,6 @@
 //! Recovery: the state that the cluster must reach once the causes of failure are gone, and the deadline for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Violation;
@@ -22,6 +22,8 @@ pub(crate) struct Episode {
     pub(crate) first_resource_failure: Option<Duration>,
     /// Whether the test killed the service or moved its group.
     pub(crate) service_stopped: bool,
+    /// The nodes that the test has resumed after watchdog resets.
+    pub(crate) resumed_nodes: BTreeSet<HostId>,
 }
 
 impl Episode {

@@ -418,7 +418,10 @@ impl Run<'_> {
                 self.timeline
                     .print(format_args!("  {node} was paused after two watchdog resets, and is resumed"));
                 self.resumed_pauses.insert(node, pauses);
-                self.last_action = self.timeline.now();
+                // Only once, so that a node that keeps resetting cannot postpone the deadline indefinitely.
+                if self.episode.resumed_nodes.insert(node) {
+                    self.last_action = self.timeline.now();
+                }
             }
         }
     }
