@@ -81,7 +81,7 @@ pub enum Link {
     StandAlone,
     /// DRBD is connected to the right peer, or tries to connect to it.
     Configured,
-    /// The peer, its address or the shared secret has changed.
+    /// The peer, its address or the shared secret has changed, or the link has timed out.
     Obsolete,
 }
 
