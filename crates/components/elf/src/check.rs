@@ -6,7 +6,7 @@ use crate::problem::{Problem, Version};
 use crate::scope::{Loaded, Scope};
 use crate::search::Search;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Maximum number of problems reported. Further problems add no useful information.
 const PROBLEMS_MAX: usize = 64;
@@ -17,6 +17,8 @@ const PROBLEMS_MAX: usize = 64;
 pub struct Check {
     /// The files that would be loaded: the library, then its dependencies in breadth-first order.
     pub files: Vec<LoadedFile>,
+    /// The directories that are searched for their dependencies before the loader's cache. They may not exist.
+    pub run_paths: BTreeSet<PathBuf>,
     /// The problems that prevent loading; empty if the library can be loaded.
     pub problems: Vec<Problem>,
 }
@@ -36,32 +38,45 @@ pub fn check(library: &Path) -> Check {
 /// Checks a library as `program` would load it: the objects that the program has already loaded are visible to the
 /// library and take precedence.
 pub fn check_in(search: &Search, program: Option<&Path>, library: &Path) -> Check {
-    check_with(search, &ImageCache::default(), program, library)
+    Checker::new(search, &ImageCache::default(), program).check(library)
 }
 
-/// Like [`check_in`], but reuses the files already parsed in `images`.
-pub fn check_with(search: &Search, images: &ImageCache, program: Option<&Path>, library: &Path) -> Check {
-    let mut scope = Scope::new(search, images);
-    if let Some(program) = program {
-        // A running program's dependencies are satisfied; only the objects that it loads matter here.
-        scope.load(program);
-        scope.problems.clear();
-        scope.clear_unresolved();
+/// Checks any number of libraries like [`check_in`], but searches for the program's own dependencies only once.
+#[derive(Debug)]
+pub struct Checker<'s>(Scope<'s>);
+
+impl<'s> Checker<'s> {
+    /// Loads `program`, reusing the files already parsed in `images`.
+    pub fn new(search: &'s Search, images: &'s ImageCache, program: Option<&Path>) -> Self {
+        let mut scope = Scope::new(search, images);
+        if let Some(program) = program {
+            // A running program's dependencies are satisfied; only the objects that it loads matter here.
+            scope.load(program);
+            scope.problems.clear();
+            scope.clear_unresolved();
+        }
+        Self(scope)
     }
-    let begin = scope.all.len();
-    scope.load(library);
-    let mut problems = std::mem::take(&mut scope.problems);
-    for dependent in scope.all.iter().skip(begin) {
-        let missing = check_versions(&scope, dependent, &mut problems);
-        check_symbols(&scope, dependent, &missing, &mut problems);
+
+    /// Checks a library. It does not see the libraries of earlier checks.
+    pub fn check(&self, library: &Path) -> Check {
+        let mut scope = self.0.clone();
+        let begin = scope.all.len();
+        scope.load(library);
+        let mut problems = std::mem::take(&mut scope.problems);
+        for dependent in scope.all.iter().skip(begin) {
+            let missing = check_versions(&scope, dependent, &mut problems);
+            check_symbols(&scope, dependent, &missing, &mut problems);
+        }
+        if problems.len() > PROBLEMS_MAX {
+            let count = problems.len() - PROBLEMS_MAX;
+            problems.truncate(PROBLEMS_MAX);
+            problems.push(Problem::More { count });
+        }
+        let run_paths = (begin..scope.all.len()).flat_map(|index| scope.run_paths(index)).collect();
+        let files = scope.all.into_iter().skip(begin).map(|loaded| loaded.found).collect();
+        Check { files, run_paths, problems }
     }
-    if problems.len() > PROBLEMS_MAX {
-        let count = problems.len() - PROBLEMS_MAX;
-        problems.truncate(PROBLEMS_MAX);
-        problems.push(Problem::More { count });
-    }
-    let files = scope.all.into_iter().skip(begin).map(|loaded| loaded.found).collect();
-    Check { files, problems }
 }
 
 fn version_of(loaded: &Loaded) -> Version {

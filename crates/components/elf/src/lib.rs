@@ -22,7 +22,7 @@ mod problem;
 mod scope;
 mod search;
 
-pub use check::{Check, check, check_in, check_with};
+pub use check::{Check, Checker, check, check_in};
 pub use image::{Image, ImageCache, ImageError, Machine, NO_DYNAMIC_TABLE};
 pub use loaded_file::LoadedFile;
 pub use problem::{Problem, Version};

@@ -12,6 +12,7 @@ use std::sync::Arc;
 const FILES_MAX: usize = 1_024;
 
 /// A file in the process.
+#[derive(Debug, Clone)]
 pub(crate) struct Loaded {
     pub(crate) found: LoadedFile,
     pub(crate) image: Arc<Image>,
@@ -26,6 +27,7 @@ impl Loaded {
     }
 }
 
+#[derive(Debug, Clone)]
 pub(crate) struct Scope<'s> {
     search: &'s Search,
     images: &'s ImageCache,
@@ -83,6 +85,11 @@ impl<'s> Scope<'s> {
                 self.report_wrong_machine(library, Some(needed_by), found);
             }
         }
+    }
+
+    /// Returns the directories that are searched first for the dependencies of the file at `index`.
+    pub(crate) fn run_paths(&self, index: usize) -> Vec<PathBuf> {
+        self.search.dirs_before_cache(&self.dependent_chain(index))
     }
 
     /// Returns the chain of dependents from the root to `last`.

@@ -121,7 +121,7 @@ impl Search {
         }
     }
 
-    fn dirs_before_cache(&self, dependents: &[Dependent<'_>]) -> Vec<PathBuf> {
+    pub(crate) fn dirs_before_cache(&self, dependents: &[Dependent<'_>]) -> Vec<PathBuf> {
         let mut dirs = Vec::new();
         let split = |paths: &str, dependent: &Path| -> Vec<PathBuf> {
             paths.split(':').filter(|part| !part.is_empty()).map(|part| expand(part, dependent)).collect()

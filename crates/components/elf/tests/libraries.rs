@@ -1,7 +1,7 @@
 //! Tests with real libraries built by the C compiler, both intact and broken in various ways.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use elf::{Image, Problem, Search, check, check_in};
+use elf::{Checker, Image, ImageCache, Problem, Search, check, check_in};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -100,6 +100,29 @@ fn missing_unversioned_symbol_is_detected() {
         assert!(message.contains(part), "{message}");
     }
     assert!(problem.library().unwrap().ends_with("libhelper.so.3.2"));
+}
+
+#[test]
+fn checker_does_not_keep_the_symbols_of_an_earlier_library() {
+    let fixture = Fixture::new();
+    fixture.compile_library("unlinked.so", USES_HELPER, &[]);
+    let (search, images) = (Search::of_this_machine(), ImageCache::default());
+    let checker = Checker::new(&search, &images, Some(Path::new("/bin/sh")));
+    assert_eq!(checker.check(&fixture.path("plugin.so")).problems, []);
+    let problems = checker.check(&fixture.path("unlinked.so")).problems;
+    assert!(matches!(&problems[..], [Problem::MissingSymbol { symbol, .. }] if symbol == "helper_new"));
+}
+
+#[test]
+fn run_paths_include_a_missing_directory() {
+    let fixture = Fixture::new();
+    fixture.compile_library(
+        "plugin.so",
+        USES_HELPER,
+        &["-L.", "-l:libhelper.so.4", "-Wl,-rpath,$ORIGIN/first:$ORIGIN"],
+    );
+    let origin = fixture.dir.path().canonicalize().unwrap();
+    assert_eq!(check(&fixture.path("plugin.so")).run_paths, [origin.join("first"), origin].into());
 }
 
 /// LLD, which links Rust programs, puts other tables between the symbols and their names.

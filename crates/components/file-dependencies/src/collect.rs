@@ -2,7 +2,7 @@
 
 use crate::script::{self, References, Variables};
 use crate::{Closure, Reason, Root, SearchPaths, paths, postgresql, unit};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Maximum number of files in a closure. Typical closures have a few hundred; a larger one would be useless.
@@ -20,9 +20,13 @@ pub(crate) const NO_PROGRAM: &str = "there is no program";
 pub(crate) struct Collector<'g> {
     places: &'g SearchPaths,
     images: &'g elf::ImageCache,
+    /// By the program that loads the libraries, if there is one.
+    checkers: BTreeMap<Option<PathBuf>, elf::Checker<'g>>,
     pub(crate) closure: Closure,
     /// Files that have already been analyzed.
     visited: BTreeSet<PathBuf>,
+    /// The names and paths under which the loader has found a dependency. Most programs share theirs.
+    libraries: BTreeSet<(String, PathBuf)>,
     /// The directory of the extension libraries, once a PostgreSQL installation has been added.
     extension_dir: Option<PathBuf>,
     /// Whether the programs that a shell script calls are collected.
@@ -33,7 +37,16 @@ impl<'g> Collector<'g> {
     pub(crate) fn new(places: &'g SearchPaths, images: &'g elf::ImageCache) -> Self {
         // Installing a library regenerates `/etc/ld.so.cache`.
         let closure = Closure { dirs: BTreeSet::from([PathBuf::from("/etc")]), ..Closure::default() };
-        Self { places, images, closure, visited: BTreeSet::new(), extension_dir: None, follows_calls: true }
+        Self {
+            places,
+            images,
+            checkers: BTreeMap::new(),
+            closure,
+            visited: BTreeSet::new(),
+            libraries: BTreeSet::new(),
+            extension_dir: None,
+            follows_calls: true,
+        }
     }
 
     pub(crate) fn add_root(&mut self, root: &Root) {
@@ -60,7 +73,10 @@ impl<'g> Collector<'g> {
                 self.add_file(&path, Reason::Root, 0, &mut variables);
             }
             Root::Postgresql(bin_dirs) => self.add_postgresql(bin_dirs),
-            Root::Used(path) if !path.exists() => self.add_missing_extension(path),
+            Root::Used(path) if !path.exists() => {
+                self.closure.dirs.extend(path.parent().map(Path::to_owned));
+                self.add_missing_extension(path);
+            }
             Root::Used(path) => drop(self.record_path(path, Reason::Used)),
             Root::Unit(name) => {
                 let files = unit::find_files(&self.places.unit_dirs, name);
@@ -117,6 +133,7 @@ impl<'g> Collector<'g> {
 
     /// Records a file and the symbolic links that lead to it. Returns the resolved path.
     fn record_path(&mut self, path: &Path, reason: Reason) -> Option<PathBuf> {
+        self.closure.dirs.extend(path.parent().map(Path::to_owned));
         let Some(chain) = paths::symlink_chain(path) else {
             self.add_problem(format!("{} leads nowhere", path.display()));
             return None;
@@ -124,6 +141,7 @@ impl<'g> Collector<'g> {
         let mut reason = reason;
         for link in &chain {
             self.closure.dirs.extend(link.parent().map(Path::to_owned));
+            self.closure.dirs.extend(paths::target_dir(link));
             if self.closure.files.len() >= FILES_MAX {
                 self.add_problem(format!("it stands on more than {FILES_MAX} files; only these are known"));
                 return None;
@@ -178,18 +196,25 @@ impl<'g> Collector<'g> {
         if !self.visited.insert(real.clone()) {
             return;
         }
-        let check = match self.images.get(path) {
+        match self.images.get(path) {
             Ok(image) => {
                 if let Some(loader) = &image.interpreter {
                     self.record_path(Path::new(loader), Reason::Interpreter(real));
                 }
-                elf::check_with(&self.places.search, self.images, host, path)
             }
             // A statically linked program has no dependencies.
             Err(elf::ImageError::NotElf(why)) if why == elf::NO_DYNAMIC_TABLE => return,
-            Err(_) => elf::check_with(&self.places.search, self.images, host, path),
-        };
+            // The check reports the error.
+            Err(_) => {}
+        }
+        let checker = self.checkers.entry(host.map(Path::to_owned));
+        let check =
+            checker.or_insert_with(|| elf::Checker::new(&self.places.search, self.images, host)).check(path);
+        self.closure.dirs.extend(check.run_paths.into_iter().filter(|dir| dir.is_absolute()));
         for found in &check.files {
+            if !self.libraries.insert((found.name.clone(), found.path.clone())) {
+                continue;
+            }
             let reason = found.needed_by.clone().map_or(Reason::Root, Reason::Needed);
             self.record_path(&found.path, reason);
             self.add_shadowing_library(found);

@@ -64,7 +64,8 @@ pub struct Closure {
     /// Problems, such as a missing library or symbol, or an unreadable file. The wording must stay stable: signed
     /// baselines store these strings, and nodes compare them verbatim to detect new problems.
     pub problems: BTreeSet<String>,
-    /// Directories in which creating or removing a file can change the result.
+    /// Directories in which creating or removing a file can change the result. A directory that is reached through a
+    /// symbolic link is listed under that path too, because the link can be pointed at another directory.
     pub dirs: BTreeSet<PathBuf>,
     /// The part without which no start can succeed.
     pub start: StartNeeds,

@@ -31,6 +31,11 @@ pub(crate) fn symlink_chain(path: &Path) -> Option<Vec<PathBuf>> {
     }
 }
 
+/// Returns the directory of a symbolic link's target, without resolving the links that lead to that directory.
+pub(crate) fn target_dir(link: &Path) -> Option<PathBuf> {
+    Some(link.parent()?.join(link.read_link().ok()?).parent()?.to_owned())
+}
+
 /// Returns whether `path` is a regular file with any execute bit set.
 pub(crate) fn is_program(path: &Path) -> bool {
     std::fs::metadata(path)

@@ -1,6 +1,7 @@
 //! Inventory of files: their content, and the processes that changed them.
 //!
 //! * [`FileScanner`] scans files. An unchanged file costs one `lstat`; a changed file is hashed again.
+//! * [`DirScanner`] finds the directories that have changed or were replaced.
 //! * [`Watch`] receives kernel notifications of changes to directories, files and mounts. Files are watched
 //!   individually too, because a write through a hard link elsewhere does not notify their directory.
 //! * [`ProcessScanner`] lists the files that processes have mapped, and detects mappings of replaced files.
@@ -9,9 +10,9 @@
 //! The kernel does not report writes through a shared mapping, and its event queue can overflow. Callers must
 //! therefore scan every few seconds regardless of notifications, and hash all files again periodically.
 //!
-//! This crate does not evaluate what it finds. It never follows symbolic links: a link and its target are separate
-//! entries.
+//! This crate does not evaluate what it finds. A symbolic link to a file and its target are separate entries.
 
+mod dirs;
 mod fingerprint;
 mod hash;
 mod processes;
@@ -19,6 +20,7 @@ mod scan;
 pub mod trace;
 mod watch;
 
+pub use dirs::DirScanner;
 pub use fingerprint::FileFingerprint;
 pub use hash::{HashError, hash_file};
 pub use processes::{LoadedFiles, ProcessScanner, StaleMapping};

@@ -12,11 +12,10 @@ use mounts::Mounts;
 use nix::errno::Errno;
 use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags, MarkFlags, MaskFlags};
 use rustix::event::{PollFd, PollFlags, poll};
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 /// Flags of `fanotify_init(2)` that report names instead of open descriptors. Available since Linux 5.9.
@@ -57,7 +56,6 @@ pub struct Watch {
     fanotify: OwnedFd,
     marks: Fanotify,
     mounts: Option<Mounts>,
-    dirs: BTreeSet<PathBuf>,
     is_partial: bool,
 }
 
@@ -71,7 +69,7 @@ impl Watch {
         let flags = InitFlags::FAN_CLASS_NOTIF | InitFlags::FAN_CLOEXEC | InitFlags::FAN_NONBLOCK | names;
         let marks = Fanotify::init(flags, EventFFlags::O_RDONLY).map_err(|error| WatchError(error.into()))?;
         let fanotify = marks.as_fd().try_clone_to_owned().map_err(WatchError)?;
-        Ok(Self { fanotify, marks, mounts: Mounts::open().ok(), dirs: BTreeSet::new(), is_partial: false })
+        Ok(Self { fanotify, marks, mounts: Mounts::open().ok(), is_partial: false })
     }
 
     /// Returns whether the kernel refused to watch an existing path. It refuses btrfs subvolumes before Linux 6.8, and
@@ -101,7 +99,6 @@ impl Watch {
         let file_mask = MaskFlags::FAN_MODIFY | MaskFlags::FAN_CLOSE_WRITE | MaskFlags::FAN_ATTRIB;
         for dir in dirs {
             self.add_mark(dir, dir_mask, MarkFlags::FAN_MARK_ONLYDIR);
-            self.dirs.insert(dir.to_owned());
         }
         for file in files {
             self.add_mark(file, file_mask, MarkFlags::FAN_MARK_DONT_FOLLOW);

@@ -14,6 +14,7 @@
 //! `packages` finds their packages, and `baselines` compares them with the baseline.
 
 mod baseline_changes;
+mod closures;
 mod extensions;
 mod facts;
 mod inventories;

@@ -3,6 +3,7 @@
 // needs-packages-full: btrfs-progs
 
 use super::*;
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -3,16 +3,19 @@
 //! The observer scans immediately when the kernel reports a change, and otherwise every two seconds, at the cost of one
 //! `lstat` per file. Changes without a notification (writes through a memory mapping) are detected by rereading some
 //! of the files in each scan, so that all are covered within 30 seconds unless their total size exceeds the budget
-//! ([`reread`]). If the kernel's event queue overflows, all files are reread immediately.
+//! ([`reread`]). If the kernel's event queue overflows, all files are reread immediately. The directories of the
+//! dependency closures are compared every 30 seconds and after each mount, because no notification reports that a path
+//! leads to another directory.
 //!
 //! All of its state can be rebuilt, and the thread is restarted if it fails.
 
+use super::closures::Closures;
 use super::facts::PackageCache;
 use super::reread::{self, RereadSchedule};
 use super::{Observation, WatchJob};
 use baselines::evaluation::{self, EvaluationInput};
 use baselines::inventory::{Inventory, PathContent, Resolution};
-use file_dependencies::{Closure, Reason, SearchPaths};
+use file_dependencies::{Closure, Reason};
 use inventory::{FileScanner, ProcessScanner, ScannedState, StaleMapping, Watch, WatchEvent};
 use model::AbsolutePath;
 use model::stored::Component;
@@ -88,21 +91,12 @@ fn drain_eventfd(wake: &OwnedFd) {
     let _ = rustix::io::read(wake, &mut [0_u8; 8]);
 }
 
-/// Which dependency closures must be resolved again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum ResolveScope {
-    Nothing,
-    /// The closures that contain a changed file.
-    Changed,
-    All,
-}
-
 struct Observer {
     job: Arc<WatchJob>,
     scanner: FileScanner,
     watch: Result<Watch, String>,
     package_cache: PackageCache,
-    closures: BTreeMap<String, Arc<Closure>>,
+    closures: Closures,
     /// The last observed state of every monitored file.
     files: BTreeMap<AbsolutePath, PathContent>,
     /// The base names of the monitored files.
@@ -110,7 +104,6 @@ struct Observer {
     changed_by: HashMap<OsString, String>,
     /// The base names of files that were reported as changed, in any directory.
     changed_names: BTreeSet<OsString>,
-    resolve_scope: ResolveScope,
     /// Whether an unmonitored file has changed in a watched directory. It may be one that a closure lacks.
     has_other_changes: bool,
     last_problem_resolve: Instant,
@@ -119,8 +112,8 @@ struct Observer {
     /// Whether the next scan looks up packages and symbols for all files, including those that match the baseline.
     describe_all: bool,
     last_scan: Instant,
-    /// The time at which all closures were last resolved.
-    last_full_resolve: Instant,
+    /// The time at which the directories of the closures are compared next.
+    next_dir_scan: Instant,
     /// Whether a package manager was running during the scan.
     installing: bool,
     reread: RereadSchedule,
@@ -151,18 +144,17 @@ impl Observer {
             scanner: FileScanner::default(),
             watch: Watch::new().map_err(|error| error.to_string()),
             package_cache: PackageCache::read(),
-            closures: BTreeMap::new(),
+            closures: Closures::default(),
             files: BTreeMap::new(),
             names: BTreeSet::new(),
             changed_by: HashMap::new(),
             changed_names: BTreeSet::new(),
-            resolve_scope: ResolveScope::All,
             has_other_changes: false,
             last_problem_resolve: Instant::now(),
             force_reread: false,
             describe_all: true,
             last_scan: Instant::now(),
-            last_full_resolve: Instant::now(),
+            next_dir_scan: Instant::now(),
             installing: false,
             reread: RereadSchedule::default(),
             last_process_scan: None,
@@ -177,12 +169,10 @@ impl Observer {
         if *self.job == **job {
             return;
         }
-        if self.job.subjects != job.subjects {
-            self.closures.retain(|name, _| self.job.subjects.get(name) == job.subjects.get(name));
-            self.resolve_scope = self.resolve_scope.max(ResolveScope::Changed);
-        }
+        self.closures.retain_subjects(|name| self.job.subjects.get(name) == job.subjects.get(name));
         if self.job.scans != job.scans {
-            (self.resolve_scope, self.force_reread, self.describe_all) = (ResolveScope::All, true, true);
+            self.closures.invalidate_all();
+            (self.force_reread, self.describe_all) = (true, true);
         }
         if self.job.cgroups != job.cgroups {
             self.last_process_scan = None;
@@ -198,28 +188,18 @@ impl Observer {
         self.installing = self.package_cache.is_installing();
         if self.package_cache.refresh(self.installing) {
             // Newly installed programs can be found now, and new files have an owning package.
-            (self.resolve_scope, self.describe_all) = (ResolveScope::All, true);
+            self.closures.invalidate_all();
+            self.describe_all = true;
         }
         let force_reread = std::mem::take(&mut self.force_reread);
         let mut changed = self.scan_files(force_reread);
-        let loader = Path::new("/etc/ld.so.cache");
-        if self.scanner.scan(loader).has_changed {
-            self.resolve_scope = ResolveScope::All;
-        }
-        if !changed.is_empty() {
-            self.resolve_scope = self.resolve_scope.max(ResolveScope::Changed);
-        }
-        // An unmonitored file with the name of a monitored one has changed. It may shadow that file in a search path.
-        let changed_here =
-            |name: &OsString| changed.iter().any(|path| path.as_path().file_name() == Some(name));
-        let is_elsewhere = std::mem::take(&mut self.changed_names).iter().any(|name| !changed_here(name));
-        let lacks_notifications = self.watch.as_ref().map_or(true, Watch::is_partial);
-        let is_resolve_due = lacks_notifications && self.last_full_resolve.elapsed() >= reread::REREAD_PERIOD;
-        if is_elsewhere || is_resolve_due {
-            self.resolve_scope = ResolveScope::All;
-        }
-        if self.resolve_closures(&changed) {
+        self.invalidate_closures(&changed);
+        let was_resolved = self.closures.resolve(&self.job.subjects);
+        if was_resolved {
             changed.extend(self.scan_files(false));
+        }
+        if was_resolved || !changed.is_empty() {
+            self.add_watches();
         }
         self.describe_files(&changed);
         let is_due =
@@ -241,7 +221,7 @@ impl Observer {
             monitored
                 .extend(baselines::evaluation::unreferenced_files(&present.baseline).into_iter().cloned());
         }
-        for closure in self.closures.values() {
+        for closure in self.closures.by_subject().values() {
             monitored.extend(closure.files.keys().filter_map(|path| path.to_str()?.parse().ok()));
         }
         monitored
@@ -265,11 +245,6 @@ impl Observer {
                 changed.insert(path.clone());
             }
         }
-        if !changed.is_empty() {
-            self.names =
-                monitored.iter().filter_map(|path| path.as_path().file_name()).map(OsString::from).collect();
-            self.add_watches(&monitored);
-        }
         changed
     }
 
@@ -280,56 +255,43 @@ impl Observer {
         self.reread.due_files(&files, reread::REREAD_PERIOD.as_secs() / SCAN_INTERVAL.as_secs())
     }
 
-    fn add_watches(&mut self, monitored: &BTreeSet<AbsolutePath>) {
+    fn add_watches(&mut self) {
+        let monitored = self.monitored_paths();
+        self.names =
+            monitored.iter().filter_map(|path| path.as_path().file_name()).map(OsString::from).collect();
         let Ok(watch) = &mut self.watch else { return };
         let dirs: BTreeSet<&Path> = self
             .closures
-            .values()
-            .flat_map(|closure| closure.dirs.iter().map(PathBuf::as_path))
+            .dirs()
+            .into_iter()
             .chain(monitored.iter().filter_map(|path| path.as_path().parent()))
             .chain([Path::new("/etc"), Path::new("/var/lib/dpkg"), Path::new("/var/lib/rpm")])
             .collect();
         watch.add(dirs, monitored.iter().map(AbsolutePath::as_path));
     }
 
-    /// Resolves the outdated dependency closures again. Returns whether any closure has changed.
-    fn resolve_closures(&mut self, changed: &BTreeSet<AbsolutePath>) -> bool {
-        let scope = std::mem::replace(&mut self.resolve_scope, ResolveScope::Nothing);
-        let before = self.closures.clone();
-        self.closures.retain(|name, _| self.job.subjects.contains_key(name));
+    /// Invalidates the closures that the `changed` files, or other changes since the last scan, can affect.
+    fn invalidate_closures(&mut self, changed: &BTreeSet<AbsolutePath>) {
+        for path in changed {
+            self.closures.invalidate_file(path.as_path());
+        }
+        // An unmonitored file with the name of a monitored one has changed. It may shadow that file in a search path.
+        let changed_here =
+            |name: &OsString| changed.iter().any(|path| path.as_path().file_name() == Some(name));
+        let is_elsewhere = std::mem::take(&mut self.changed_names).iter().any(|name| !changed_here(name));
+        if self.scanner.scan(Path::new("/etc/ld.so.cache")).has_changed || is_elsewhere {
+            self.closures.invalidate_all();
+        }
+        if self.last_scan >= self.next_dir_scan {
+            self.next_dir_scan = self.last_scan + reread::REREAD_PERIOD;
+            self.closures.invalidate_changed_dirs();
+            self.has_other_changes |= self.watch.as_ref().map_or(true, Watch::is_partial);
+        }
         let may_be_repaired = self.has_other_changes && self.last_problem_resolve.elapsed() >= SCAN_INTERVAL;
-        if may_be_repaired {
+        if may_be_repaired || !changed.is_empty() {
             (self.has_other_changes, self.last_problem_resolve) = (false, Instant::now());
+            self.closures.invalidate_incomplete();
         }
-        let is_touched = |closure: &Closure| {
-            let has_problems = !closure.problems.is_empty() || !closure.start.certain_problems.is_empty();
-            changed.iter().any(|path| closure.files.contains_key(path.as_path()))
-                || has_problems && (may_be_repaired || !changed.is_empty())
-        };
-        let todo: Vec<&String> = self
-            .job
-            .subjects
-            .keys()
-            .filter(|name| match self.closures.get(*name) {
-                None => true,
-                Some(closure) => scope == ResolveScope::All || is_touched(closure),
-            })
-            .collect();
-        if todo.is_empty() {
-            return before.len() != self.closures.len();
-        }
-        if scope == ResolveScope::All {
-            self.last_full_resolve = Instant::now();
-        }
-        let (search_paths, images) = (SearchPaths::of_this_machine(), elf::ImageCache::default());
-        for name in todo {
-            let closure =
-                file_dependencies::collect_files_with(&search_paths, &images, &self.job.subjects[name]);
-            if self.closures.get(name).is_none_or(|known| **known != closure) {
-                self.closures.insert(name.clone(), Arc::new(closure));
-            }
-        }
-        before != self.closures
     }
 
     /// Looks up the package and symbols of files that are new or changed.
@@ -373,7 +335,7 @@ impl Observer {
         self.used.clear();
         for (resource, dir) in &self.job.cgroups {
             let Some(subject) = self.job.resources.get(resource) else { continue };
-            let Some(closure) = self.closures.get(subject) else { continue };
+            let Some(closure) = self.closures.by_subject().get(subject) else { continue };
             let pids = std::fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
             for pid in pids.lines().filter_map(|line| line.parse().ok()) {
                 let loaded = processes.loaded_files(pid, |path| closure.files.contains_key(path));
@@ -411,7 +373,7 @@ impl Observer {
         let published = Published {
             job: self.job.clone(),
             files: self.files.clone(),
-            closures: self.closures.clone(),
+            closures: self.closures.by_subject().clone(),
             stale: self.stale.clone(),
             used: self.used.clone(),
             judgement: judgement.clone(),
@@ -428,7 +390,7 @@ impl Observer {
         };
         Some(Observation {
             job: self.job.clone(),
-            closures: self.closures.clone(),
+            closures: self.closures.by_subject().clone(),
             judgement,
             installing: self.installing,
             changed_by: self.files.keys().filter_map(changer).collect(),
@@ -465,7 +427,7 @@ impl Observer {
         let has_missing_files = self.files.values().any(|found| *found == PathContent::Missing);
         Inventory {
             files: self.files.clone(),
-            resolutions: self.closures.iter().map(resolution).collect(),
+            resolutions: self.closures.by_subject().iter().map(resolution).collect(),
             packages: if has_missing_files {
                 self.package_cache.installed_versions(&names)
             } else {
@@ -507,8 +469,15 @@ impl Observer {
     /// Records a kernel event, and returns the delay until the next scan.
     fn handle_event(&mut self, event: WatchEvent) -> Duration {
         match event {
-            WatchEvent::Overflow | WatchEvent::Mounts => {
-                (self.resolve_scope, self.force_reread) = (ResolveScope::All, true);
+            WatchEvent::Overflow => {
+                self.closures.invalidate_all();
+                self.force_reread = true;
+                Duration::ZERO
+            }
+            // A file or directory that a mount replaces has another device or inode number, which the scan notices.
+            WatchEvent::Mounts => {
+                self.closures.invalidate_incomplete();
+                self.next_dir_scan = self.last_scan;
                 Duration::ZERO
             }
             WatchEvent::Change(change) => {

@@ -79,8 +79,14 @@ struct Fault {
     revert: &'static str,
 }
 
+const C_LIBRARY: &str = if cfg!(target_arch = "aarch64") {
+    "/usr/lib/aarch64-linux-gnu/libc.so.6"
+} else {
+    "/usr/lib/x86_64-linux-gnu/libc.so.6"
+};
+
 /// Changes that dpkg either does not notice or performs with exit code 0.
-const FAULTS: [Fault; 15] = [
+const FAULTS: [Fault; 17] = [
     Fault {
         what: "an older package",
         inject: "dpkg -i helped-3.0-1.deb",
@@ -146,6 +152,20 @@ const FAULTS: [Fault; 15] = [
         class: "older",
         path: LIBRARY,
         revert: "umount /usr/lib/helped/libhelper.so.4.0",
+    },
+    Fault {
+        what: "a mount over the directory",
+        inject: "mount -t tmpfs none /usr/lib/helped",
+        class: "missing",
+        path: "/usr/lib/helped/libhelper.so.4",
+        revert: "umount /usr/lib/helped",
+    },
+    Fault {
+        what: "a mount that only adds a library to the run path",
+        inject: "cp -a /usr/lib/helped copy; cp /usr/lib/$(uname -m)-linux-gnu/libc.so.6 copy; mount --bind copy /usr/lib/helped",
+        class: "shadowed",
+        path: C_LIBRARY,
+        revert: "umount /usr/lib/helped",
     },
     Fault {
         what: "a write through a memory mapping that stays open",
