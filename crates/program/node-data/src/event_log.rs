@@ -81,7 +81,7 @@ impl EventLog {
         let (queue, messages) = sync_channel(PENDING_EVENTS_MAX);
         let (live, _) = broadcast::channel(1_024);
         let log = Self { mask: NodeMask::unknown(), queue, lost: Arc::default(), disk, live };
-        let writer = Writer { node, log: log.clone(), forward };
+        let mut writer = Writer { node, log: log.clone(), forward, logged_error: None };
         std::thread::Builder::new()
             .name("event-log".to_owned())
             .spawn(move || {
@@ -165,11 +165,13 @@ struct Writer {
     log: EventLog,
     /// Receives each event after it has been written.
     forward: fn(&EventRecord),
+    /// Why the last write failed. Retries that fail in the same way are not logged.
+    logged_error: Option<String>,
 }
 
 impl Writer {
     /// Runs until [`EventLog::stop_writer`] is called or the process exits.
-    fn run(&self, messages: &Receiver<Message>) {
+    fn run(&mut self, messages: &Receiver<Message>) {
         let mut waiting: Vec<PendingEvent> = Vec::new();
         let mut flushes = Vec::new();
         loop {
@@ -202,7 +204,7 @@ impl Writer {
         }
     }
 
-    fn write(&self, waiting: &mut Vec<PendingEvent>) {
+    fn write(&mut self, waiting: &mut Vec<PendingEvent>) {
         let lost = self.log.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             let reason = "the event log could not be written fast enough".to_owned();
@@ -218,15 +220,22 @@ impl Writer {
         match disk.append(&self.node, waiting) {
             Ok(records) => {
                 waiting.clear();
+                if self.logged_error.take().is_some() {
+                    tracing::info!("the event log can be written again");
+                }
                 for record in records {
                     (self.forward)(&record);
                     let _ = self.log.live.send(record);
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "could not write the event log; retrying");
-                if let Err(error) = disk.reopen() {
-                    tracing::warn!(%error, "could not reopen the event log");
+                let error = match disk.reopen() {
+                    Ok(()) => error.to_string(),
+                    Err(reopening) => format!("{error}; could not reopen it: {reopening}"),
+                };
+                if self.logged_error.as_ref() != Some(&error) {
+                    tracing::warn!(%error, "could not write the event log; retrying");
+                    self.logged_error = Some(error);
                 }
             }
         }
