@@ -10,6 +10,7 @@
 mod cover;
 mod device;
 mod link;
+mod link_history;
 mod link_pause;
 mod mount;
 mod observation;

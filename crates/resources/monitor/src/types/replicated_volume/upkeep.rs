@@ -3,11 +3,12 @@
 mod chores;
 
 use super::link::{Endpoints, derive_secret, find_partner};
+use super::link_history::LinkHistory;
 use super::link_pause::{Backlog, LinkPause};
 use super::observation::Observation;
 use super::probe_write::ProbeWrite;
 use super::replica::LocalReplica;
-use super::report::{LinkHistory, Reporter};
+use super::report::Reporter;
 use crate::kind::MonitorContext;
 use crate::types::attributes::Attributes;
 use crate::types::drbd::assessment::with_obstacle;
