@@ -144,6 +144,30 @@ fn revoked_ownership_is_released_when_returned_node_reports_nothing_running() {
     assert_eq!(run_with_report(REVOKED, open), [], "the node closes the group itself");
 }
 
+#[test]
+fn revoked_ownership_of_a_removed_group_is_released_only_when_its_node_confirms_the_stop() {
+    let configured = ClusterState { owned_as_of: REVOKED, ..state(OwnershipStage::Revoked) };
+    let removed = ClusterState { spec: ClusterSpec::default().into(), ..configured.clone() };
+    let should_release = |state: &ClusterState, revision, is_lost| {
+        let (node, incarnation, groups) = (NodeId(1), Incarnation([1; 8]), BTreeMap::new());
+        let mut reports = Reports::default();
+        reports.merge(Report { node, incarnation, number: 1, since: 0, revision, leaving: false, groups });
+        let inputs = ExecutorInputs {
+            now: Moment::from_ms(5_000),
+            wall_ms: 1_000,
+            state,
+            reports: &reports,
+            availabilities: &BTreeMap::new(),
+            may_take_over: &|_, _| true,
+        };
+        inputs.should_release(&"web".parse().unwrap(), node, is_lost)
+    };
+    assert!(should_release(&removed, REVOKED, false));
+    assert!(!should_release(&removed, Revision(6), false), "the revocation may not be applied yet");
+    assert!(!should_release(&removed, REVOKED, true), "the report of a lost node is outdated");
+    assert!(!should_release(&configured, REVOKED, false), "the next ownership replaces this one");
+}
+
 /// While thousands of groups are being assigned, each plan may balance the remaining ones differently.
 #[test]
 fn group_is_not_assigned_elsewhere_until_its_earlier_assignment_has_a_result() {
