@@ -12,6 +12,7 @@ mod consumers;
 mod database_faults;
 mod drills;
 mod files;
+mod kernel_timers;
 mod outages;
 mod renames;
 mod stalls;
@@ -332,6 +333,7 @@ impl<'a> Run<'a> {
         for (node, status) in &self.statuses {
             self.timeline.print(format_args!("status of {node}: {status}"));
         }
+        self.print_stopped_timers();
         if let Ok(pressure) = std::fs::read_to_string("/proc/loadavg") {
             self.timeline.print(format_args!("load average of this machine: {}", pressure.trim()));
         }
