@@ -24,6 +24,7 @@ pub mod view;
 use crate::executor::ExecutorInputs;
 use crate::{Clock, Dispatch, Executor, Report, ReportAck, Reports, RequestKey};
 use corrections::Corrections;
+use destinations::Destinations;
 use model::stored::{ClusterState, Command};
 use model::{GroupName, Incarnation, Moment, NodeId, Revision};
 use planner::{NodeAvailability, Plan, Step, Takeover, View};
@@ -114,6 +115,7 @@ pub struct Planned {
 #[derive(Debug, Default)]
 pub struct Leader {
     last: Option<LastPlan>,
+    destinations: Destinations,
     executor: Executor,
     corrections: Corrections,
     failbacks: failback::FailbackTimers,
@@ -198,14 +200,18 @@ impl Leader {
     fn make_plan(&mut self, inputs: &Inputs<'_>, fingerprint: Fingerprint, cause: Option<String>) -> Planned {
         let mut view = inputs.build_view();
         // A node that has become available may be a better choice.
-        if let Some(last) =
-            self.last.as_ref().filter(|last| last.fingerprint.standings == fingerprint.standings)
-        {
-            destinations::keep_destinations(&inputs.state.spec, &mut view, &last.steps);
+        if self.last.as_ref().is_none_or(|last| last.fingerprint.standings != fingerprint.standings) {
+            self.destinations = Destinations::Unknown;
         }
+        self.destinations.add_to_view(&inputs.state.spec, &mut view);
         self.failbacks.update(&inputs.state.spec, &mut view, fingerprint.clock.boot);
         self.failed_starts.update(inputs.state, &view, fingerprint.clock.boot);
-        let plan = planner::plan(&inputs.state.spec, &view);
+        let plan = self.destinations.make_plan(&inputs.state.spec, &mut view, |name| {
+            inputs
+                .state
+                .node_named(name)
+                .is_some_and(|(id, _)| inputs.environment.will_fence(inputs.state, id))
+        });
         debug_assert_eq!(
             planner::check::check_plan(&inputs.state.spec, &view, &plan),
             [""; 0],
