@@ -1,6 +1,6 @@
 //! Renders groups and resources.
 
-use super::{colour_state, format_duration, labelled_lines, or_dash, protection, replication, wrap};
+use super::{colour_state, labelled_lines, or_dash, protection, replication, wrap};
 use crate::commands::resource::ResourceEntry;
 use crate::paint::{Tone, sanitize, tone};
 use crate::table::table;
@@ -72,7 +72,7 @@ pub(crate) fn show(group: &GroupStatus, width: Option<u16>) -> String {
         lines.push(("protected by", sanitize(guard.as_str())));
     }
     if let Some(ms) = group.takeover_bound_ms.filter(|_| !group.stays_down_if_owner_is_lost()) {
-        lines.push(("takeover", format!("within {}", format_duration(ms))));
+        lines.push(("takeover", format!("within {}", model::HumanDuration::from_ms(ms))));
     }
     let mut text = labelled_lines(&lines, width);
     text.push_str(&takeover(group, width));
