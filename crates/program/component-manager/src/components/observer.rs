@@ -456,12 +456,12 @@ impl Observer {
                     return;
                 }
             };
-            if consume_wakeup(wake) {
-                return;
-            }
             for event in events {
                 let after = self.handle_event(event);
                 until = until.min(now + after);
+            }
+            if consume_wakeup(wake) {
+                return;
             }
         }
     }
