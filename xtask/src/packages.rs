@@ -87,6 +87,11 @@ fn install_from_git() -> Result<PathBuf, Failure> {
     let root = cargo::target_dir().join("installed");
     let install = ["install", "--locked", "--debug", "--git", &url, "steadfast", "plugin-host"];
     let build_dir = root.join("build");
+    // Cargo would reuse the build of another commit of the same repository.
+    if build_dir.exists() {
+        std::fs::remove_dir_all(&build_dir)
+            .map_err(|error| format!("cannot remove {}: {error}", build_dir.display()))?;
+    }
     let variables = [("CARGO_INSTALL_ROOT", root.as_os_str()), ("CARGO_TARGET_DIR", build_dir.as_os_str())];
     cargo::run_with(&install, &variables)?;
     Ok(root.join("bin"))
