@@ -27,6 +27,10 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Prints the latest plans that this node has made as the leader, with the reason for each placement.
+const PRINT_LATEST_PLANS: &str = "for plan in $(steadfast plan --history --limit 20 | grep -o \"^$(hostname):[0-9]*\"); \
+                                  do steadfast plan --at $plan || :; done 2>&1";
+
 /// A command that failed or timed out. A change that it requested may have been made nevertheless.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -321,7 +325,7 @@ impl<'lab> Cluster<'lab> {
         Ok(self.host(host).write_file(path, contents)?)
     }
 
-    /// Copies the log of each member, and the status, history and resource logs of each node that responds, to `dir`.
+    /// Copies the log of each member, and the status, history, plans and resource logs of each node that responds, to `dir`.
     pub(crate) fn save_logs(&self, dir: &Path) {
         for member in MEMBERS {
             let log = match self.host(member).console_log() {
@@ -342,6 +346,7 @@ impl<'lab> Cluster<'lab> {
                 ("status.json", status),
                 ("history.json", history),
                 ("resources.log", resources),
+                ("plans.log", self.shell(member, PRINT_LATEST_PLANS)),
             ] {
                 let path = dir.join(format!("{member}.{suffix}"));
                 if let Err(error) = fs::write(&path, text.unwrap_or_else(|error| error.to_string())) {

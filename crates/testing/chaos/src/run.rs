@@ -333,7 +333,11 @@ impl<'a> Run<'a> {
         for (node, status) in &self.statuses {
             self.timeline.print(format_args!("status of {node}: {status}"));
         }
-        self.print_stopped_timers();
+        for &node in self.cluster.topology.nodes().iter().filter(|node| self.is_running(**node)) {
+            if let Some(time) = kernel_timers::measure_stop(self.cluster, node) {
+                self.timeline.print(format_args!("the kernel of {node} has run no timer for {time:.1?}"));
+            }
+        }
         if let Ok(pressure) = std::fs::read_to_string("/proc/loadavg") {
             self.timeline.print(format_args!("load average of this machine: {}", pressure.trim()));
         }

@@ -2,23 +2,19 @@
 
 use std::time::Duration;
 
-use super::Run;
+use crate::cluster::Cluster;
+use crate::topology::HostId;
 
 /// A running kernel handles its timer interrupt within milliseconds.
 const TIMER_DELAY_MAX: Duration = Duration::from_secs(1);
 
-impl Run<'_> {
-    pub(super) fn print_stopped_timers(&self) {
-        for &node in self.cluster.topology.nodes() {
-            if self.cluster.host(node).has_own_kernel()
-                && self.is_running(node)
-                && let Ok(timer_list) = self.cluster.shell(node, "cat /proc/timer_list")
-                && let Some(delay) = parse_timer_delay(&timer_list).filter(|delay| *delay > TIMER_DELAY_MAX)
-            {
-                self.timeline.print(format_args!("the kernel of {node} has run no timer for {delay:.1?}"));
-            }
-        }
+/// Returns the time since the timers of a running node have stopped, if they have.
+pub(super) fn measure_stop(cluster: &Cluster<'_>, node: HostId) -> Option<Duration> {
+    if !cluster.host(node).has_own_kernel() {
+        return None;
     }
+    let timer_list = cluster.shell(node, "cat /proc/timer_list").ok()?;
+    parse_timer_delay(&timer_list).filter(|delay| *delay > TIMER_DELAY_MAX)
 }
 
 /// Returns the time by which the next timer interrupt of the first CPU is overdue.
