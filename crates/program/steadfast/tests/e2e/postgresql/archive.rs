@@ -1,6 +1,6 @@
 //! WAL archiving and restores from the archive.
 
-use super::{DATA_DIR, Shop, for_each_version, run_as_postgres};
+use super::{DATA_DIR, Shop, for_each_version, kept_dirs, run_as_postgres};
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use lab::SmallDisk;
 
@@ -199,5 +199,37 @@ fn primary_that_crashes_before_it_marks_a_segment_archives_that_after_its_next_p
         primary.start();
         archive_all_rows(shop, primary);
         assert_restore_has_all_rows(shop, primary);
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replica_follows_two_promotions_within_one_segment() {
+    for_each_version(test_name!(), |shop| {
+        let archive = start_archiving(shop, false);
+        let boot = |node: Node<'_>| {
+            node.host().start().unwrap();
+            archive.attach(node.host(), "/archive").unwrap();
+            node.start();
+        };
+        let (primary, replica) = shop.wait_until_protected();
+        archive_all_rows(shop, primary);
+        shop.assert_no_row_is_lost();
+        replica.power_off();
+        shop.wait_until_stale(replica);
+        let segment = current_segment_offset(shop);
+        for _ in 0..2 {
+            primary.power_off();
+            boot(primary);
+            shop.assert_no_row_is_lost();
+        }
+        assert_eq!(current_segment_offset(shop), segment);
+
+        boot(replica);
+        shop.wait_until_protected();
+        assert_eq!(kept_dirs(replica), "", "the replica was neither rewound nor cloned");
+        archive_all_rows(shop, primary);
+        assert_restore_has_all_rows(shop, primary);
+        shop.write_during(|| primary.power_off());
     });
 }

@@ -165,7 +165,10 @@ pub(super) async fn maintain_archive(
         // The archiver would notice the new marks only after a minute.
         server.reload_server();
     }
-    let problem = find_archive_problem(server, state, &settings, waiting, flushed).await?;
+    let lineage = lineage.clone();
+    let restore = move |dir: &Path| archive_files::restore_partial_segments(dir, &lineage, segment_bytes);
+    let restore_error = server.host.with_data_dir(restore).await.err().map(|error| error.text);
+    let problem = find_archive_problem(server, state, &settings, waiting, flushed).await?.or(restore_error);
     let since = &mut state.problem_since;
     *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
     problem

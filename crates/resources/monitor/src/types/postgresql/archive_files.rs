@@ -140,6 +140,28 @@ pub(super) fn mark_own_segments(
     mark_ready(dir, &unmarked).map(|()| !unmarked.is_empty())
 }
 
+/// Restores the segments that a replica needs to follow several promotions within one segment.
+///
+/// The server streams the end of a timeline from the next timeline's file. If that timeline ends in the same segment, a
+/// promotion with archiving renames the file to `.partial`, and the server no longer finds it.
+pub(super) fn restore_partial_segments(dir: &Path, lineage: &Lineage, segment_bytes: u64) -> io::Result<()> {
+    for (earlier, later) in lineage.forks.iter().zip(lineage.forks.iter().skip(1)) {
+        let name = segment_name(later.timeline, earlier.offset, segment_bytes);
+        let segment = dir.join("pg_wal").join(&name);
+        let (partial, copy) = (segment.with_extension("partial"), segment.with_extension("new"));
+        if !optional_fs::is_present(&partial)? || optional_fs::is_present(&segment)? {
+            continue;
+        }
+        // The archive must not receive an incomplete segment under this name.
+        file_store::write_atomic(&mark_path(dir, &name, "done"), b"")?;
+        // The server recycles both names, so a hard link would make two later segments share their contents.
+        let copied = fs::copy(&partial, &copy).and_then(|_| fs::File::open(&copy)?.sync_all());
+        copied.inspect_err(|_| drop(fs::remove_file(&copy)))?;
+        fs::rename(&copy, &segment)?;
+    }
+    Ok(())
+}
+
 /// A sibling of the data directory, which raises an alarm until an administrator removes it.
 pub(super) fn gap_file(dir: &Path) -> PathBuf {
     dir.with_added_extension("archive-gap")
@@ -190,6 +212,33 @@ mod tests {
         for has_marked in [true, false] {
             assert_eq!(mark_own_segments(dir, &lineage(), 3 * SEGMENT, SEGMENT).unwrap(), has_marked);
             assert_eq!(names.each_ref().map(|name| is_ready(dir, name)), [false, true, false, false]);
+        }
+    }
+
+    #[test]
+    fn only_the_partial_segment_in_which_its_timeline_began_is_restored_and_it_is_not_archived() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, wal_dir) = (dir.path(), dir.path().join("pg_wal"));
+        fs::create_dir_all(wal_dir.join("archive_status")).unwrap();
+        let mut lineage = lineage();
+        lineage.forks.push(LogPosition { timeline: 6, offset: 6 * SEGMENT + 200 });
+        let names =
+            [(2, 4), (5, 6), (6, 6)].map(|(timeline, at)| segment_name(timeline, at * SEGMENT, SEGMENT));
+        let write_partials = |text| {
+            names
+                .iter()
+                .for_each(|name| fs::write(wal_dir.join(name).with_extension("partial"), text).unwrap());
+        };
+        // The second round shows that the copy is a separate file, and is made only once.
+        for text in ["first", "second"] {
+            write_partials(text);
+            restore_partial_segments(dir, &lineage, SEGMENT).unwrap();
+            let restored = names.each_ref().map(|name| fs::read_to_string(wal_dir.join(name)).ok());
+            assert_eq!(restored, [None, None, Some("first".to_owned())]);
+            assert_eq!(
+                sorted_file_names(&wal_dir.join("archive_status")).unwrap(),
+                [format!("{}.done", names[2])]
+            );
         }
     }
 
