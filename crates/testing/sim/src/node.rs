@@ -272,7 +272,7 @@ impl NoticeSink for EventLog {
             // Each operation is proposed by its own credential, such as `o17`, which the notice names in `by`.
             let by = notice.fields.get("by").and_then(|by| by.as_str()).unwrap_or_default();
             // Notices about a join name no credential. They get numbers that no operation uses.
-            let fallback = u64::MAX / 2 + revision.0;
+            let fallback = u64::MAX / 8 + revision.0;
             let operation = by.rsplit('o').next().and_then(|number| number.parse().ok()).unwrap_or(fallback);
             let change = LoggedChange { node: self.node, incarnation: self.incarnation, revision, operation };
             self.simulation.lock().history.logged_changes.push(change);

@@ -3,11 +3,11 @@
 use crate::client::{proposal, run_client, token, write};
 use crate::history::MemberState;
 use crate::invariants;
-use crate::nemesis::{down_nodes, heal, inject_faults, leader};
+use crate::nemesis::{down_nodes, heal, inject_faults};
 use crate::node::{hash, operation_number};
 use crate::runtime::FaultRuntime;
 use crate::scenario::{Mutation, Scenario, ThirdVoter};
-use crate::simulation::{Results, Simulation, sleep, spawn};
+use crate::simulation::{Results, SimEngine, Simulation, sleep, spawn};
 use crate::vote_storage;
 use crate::witness;
 use model::stored::{
@@ -18,6 +18,7 @@ use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use store::engine::Role;
 
 /// The number of concurrent clients.
 const CLIENTS: usize = 3;
@@ -202,9 +203,17 @@ async fn converge(simulation: &Simulation) {
     }
 }
 
+/// The leader of the latest term. A leader that has been removed may never learn of its successor.
+fn latest_leader(simulation: &Simulation) -> Option<SimEngine> {
+    let engines = simulation.processes().into_iter().map(|(_, process)| process.engine);
+    engines
+        .filter(|engine| engine.raft_status().role == Role::Leader)
+        .max_by_key(|engine| engine.raft_status().term)
+}
+
 /// Completes a voter change whose proposer died midway by requesting it again, as the daemon's reconciler does.
 async fn complete_change(simulation: &Simulation) {
-    let Some(leader) = leader(simulation) else { return };
+    let Some(leader) = latest_leader(simulation) else { return };
     let status = leader.raft_status();
     if status.changing {
         // The caller repeats this until the change is complete, so an error can be ignored.
@@ -215,7 +224,7 @@ async fn complete_change(simulation: &Simulation) {
 async fn wait_until_caught_up(simulation: &Simulation) -> bool {
     for _ in 0..20 {
         let states = members(simulation);
-        let complete = leader(simulation).is_some_and(|leader| {
+        let complete = latest_leader(simulation).is_some_and(|leader| {
             let status = leader.raft_status();
             let witnesses =
                 usize::from(witness::is_configured(simulation) || vote_storage::is_configured(simulation));
@@ -231,7 +240,9 @@ async fn wait_until_caught_up(simulation: &Simulation) -> bool {
 
 /// Returns the states of all running members except the witness.
 fn members(simulation: &Simulation) -> Vec<(NodeId, std::sync::Arc<ClusterState>)> {
-    let Some(status) = leader(simulation).map(|leader| leader.raft_status()) else { return Vec::new() };
+    let Some(status) = latest_leader(simulation).map(|leader| leader.raft_status()) else {
+        return Vec::new();
+    };
     let member = |node: &NodeId| status.voters.contains(node) || status.learners.contains(node);
     let has_state = |node: &NodeId| !witness::is_witness(simulation, *node);
     let running = simulation.processes().into_iter().filter(|(node, _)| member(node) && has_state(node));

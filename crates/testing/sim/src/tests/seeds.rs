@@ -40,6 +40,16 @@ fn run_scenario(scenario: &Scenario) {
     }
 }
 
+/// In the first seed, a removed leader keeps its role. In the second, the vote record is lost just after the start.
+#[test]
+#[ignore = "cargo xtask test"]
+fn removed_leader_and_early_loss_of_the_record_are_no_violations() {
+    for (scenario, seed) in [(&SCENARIOS[5], 7_200_074), (&SCENARIOS[8], 7_200_000)] {
+        let report = run(scenario, seed, None, false);
+        assert!(report.violations.is_empty(), "{:#?}: {}", report.violations, report.replay_command());
+    }
+}
+
 macro_rules! scenarios {
     ($($name:ident = $index:literal)*) => { $(
         #[test]
