@@ -40,7 +40,8 @@ fn rollback_of_a_rename_does_not_promote_a_stale_replica() {
     replica.sh(&format!("kill -STOP {receiver}"));
     shop.assert_no_row_is_lost();
     primary.power_off();
-    replica.sh(&format!("kill -KILL {receiver}"));
+    // If the election outlasts the lease, the node has killed the server already.
+    replica.sh(&format!("kill -KILL {receiver} || test ! -e /proc/{receiver}"));
     replica.until("the replica's node to lead", |status| {
         status.quorum.has && status.leader.as_deref() == Some(replica.name())
     });
