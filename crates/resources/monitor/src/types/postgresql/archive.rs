@@ -165,15 +165,25 @@ pub(super) async fn maintain_archive(
         // The archiver would notice the new marks only after a minute.
         server.reload_server();
     }
-    let lineage = lineage.clone();
-    let restore = move |dir: &Path| archive_files::restore_partial_segments(dir, &lineage, segment_bytes);
-    let restore_error = server.host.with_data_dir(restore).await.err().map(|error| error.text);
+    let restore_error = restore_partial_segments(&server.host, lineage.clone(), segment_bytes).await.err();
     let problem = find_archive_problem(server, state, &settings, waiting, flushed).await?.or(restore_error);
     let since = &mut state.problem_since;
     *since = problem.as_ref().map(|_| since.unwrap_or_else(Instant::now));
     problem
         .filter(|_| since.is_some_and(|since| since.elapsed() >= REPORT_DELAY))
         .map_or(Ok(()), |text| Err(failed(text)))
+}
+
+/// Returns the text of the alarm if a segment cannot be restored.
+async fn restore_partial_segments(host: &Host, lineage: Lineage, segment_bytes: u64) -> Result<(), String> {
+    let restore = move |dir: &Path| archive_files::restore_partial_segments(dir, &lineage, segment_bytes);
+    host.with_data_dir(restore).await.map_err(|error| {
+        format!(
+            "could not copy a `.partial` segment in pg_wal that a lagging replica may need: {}; \
+             check the free space and the permissions there",
+            error.text
+        )
+    })
 }
 
 /// Marks the segments of earlier timelines that the archive may lack. Returns whether the archiver may have new work.
