@@ -271,16 +271,16 @@ impl Reachability {
         }
         let (now, timeout) = (self.now, contact_timeout(tick.timers));
         let is_majority = |count: usize| count * 2 > tick.voters.len();
-        let responding = || {
-            let voters = self.peers.iter().filter(|(id, _)| tick.voters.contains(id));
-            voters.filter(|(id, _)| tick.response_ages.get(id).is_some_and(|age| *age < tick.timers.lease))
-        };
+        let voters = || self.peers.iter().filter(|(id, _)| tick.voters.contains(id));
+        let mut responding =
+            voters().filter(|(id, _)| tick.response_ages.get(id).is_some_and(|age| *age < tick.timers.lease));
         if !is_majority(1 + tick.voters.intersection(tick.reachable).count()) {
-            return responding().find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);
+            return responding.find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);
         }
-        let expired = || responding().filter(|(_, peer)| peer.lease_request_age(now) > tick.timers.lease);
-        let overdue = expired().find(|(_, peer)| peer.lease_request_age(now) > timeout);
-        overdue.filter(|_| is_majority(expired().count())).map(|(id, _)| *id)
+        // Only the successor has to respond. A voter that this node cannot reach either is no less affected.
+        let affected = voters().filter(|(_, peer)| peer.requests_missing_for(now) > tick.timers.lease);
+        let overdue = responding.find(|(_, peer)| peer.requests_missing_for(now) > timeout);
+        overdue.filter(|_| is_majority(affected.count())).map(|(id, _)| *id)
     }
 }
 

@@ -73,3 +73,23 @@ fn standby_with_inbound_tcp_blocked_raises_an_alarm_and_is_not_a_move_target() {
     leader.until("the alarm clears", |status| status.alarms.is_empty());
     leader.run(&format!("group move web --to {}", standby.name())).ok();
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn leader_that_receives_no_requests_and_reaches_only_one_follower_hands_over() {
+    let cluster = formed!(3);
+    let [leader, owner, standby] = start_on_follower(&cluster);
+    let id = owner.name().trim_start_matches('n');
+    leader.sh(&format!(
+        "nft 'add table inet firewall; \
+         add chain inet firewall in {{ type filter hook input priority 0; }}; \
+         add chain inet firewall out {{ type filter hook output priority 0; }}; \
+         add rule inet firewall in tcp dport 7400 drop; \
+         add rule inet firewall out ip daddr {{ 10.99.0.{id}, 10.99.1.{id} }} drop'"
+    ));
+    standby.until("an alarm about the former leader only", |status| {
+        has_alarm(status, leader, "") && !has_alarm(status, owner, "") && !has_alarm(status, standby, "")
+    });
+    standby.run(&format!("group move web --to {}", standby.name())).ok();
+    wait_until_group_on(owner, "web", standby.name());
+}

@@ -23,6 +23,9 @@ const LINK_ALARM_DELAY: Duration = Duration::from_secs(12);
 /// How long a fault must be absent before the node is used again.
 const RECOVERY_DELAY: Duration = Duration::from_secs(1);
 
+/// Added to the timeouts for reports: they are less frequent than lease requests, and one of them may time out.
+const REPORT_ALLOWANCE: Duration = REPORT_INTERVAL.saturating_add(REPORT_TIMEOUT);
+
 #[derive(Debug, Default)]
 pub(super) struct Peer {
     reach: Reach,
@@ -91,8 +94,13 @@ impl Peer {
         self.silent_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    pub(super) fn lease_request_age(&self, now: Moment) -> Duration {
+    fn lease_request_age(&self, now: Moment) -> Duration {
         now.since(self.lease_requested_at)
+    }
+
+    /// How long the node's lease requests or its reports have been missing. Zero while the node is down.
+    pub(super) fn requests_missing_for(&self, now: Moment) -> Duration {
+        self.lease_request_age(now).max(now.since(self.reported_at).saturating_sub(REPORT_ALLOWANCE))
     }
 
     pub(super) fn link_faults(&self) -> impl Iterator<Item = LinkFault> + '_ {
@@ -192,11 +200,9 @@ impl Peer {
     }
 
     fn current_fault(&self, now: Moment, timeout: Duration, lease: Duration) -> Option<Fault> {
-        // Reports are less frequent than lease requests, and one of them may time out.
-        let report_timeout = timeout + REPORT_INTERVAL + REPORT_TIMEOUT;
         let (response_age, request_age) = (now.since(self.responded_at), self.lease_request_age(now));
         let lacks_responses = response_age > timeout;
-        let lacks_requests = request_age > timeout || now.since(self.reported_at) > report_timeout;
+        let lacks_requests = self.requests_missing_for(now) > timeout;
         // The two directions do not time out at the same tick, so the second one counts after one lease.
         if lacks_responses && request_age > lease
             || lacks_requests && response_age > lease.max(PROBE_INTERVAL * 3)
@@ -207,7 +213,8 @@ impl Peer {
         } else if lacks_requests {
             Some(Fault::NoRequests)
         } else {
-            let lags = self.ownership_lag.duration > timeout || self.database_lag.duration > report_timeout;
+            let lags = self.ownership_lag.duration > timeout
+                || self.database_lag.duration > timeout + REPORT_ALLOWANCE;
             lags.then_some(Fault::Lagging)
         }
     }

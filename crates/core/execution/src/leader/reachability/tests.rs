@@ -14,11 +14,19 @@ struct Link {
     raft_responses: bool,
     probe_responses: bool,
     requests: bool,
+    /// Whether the requests include the reports, which are larger than lease requests.
+    reports: bool,
     applies: bool,
 }
 
-const HEALTHY: Link =
-    Link { heartbeats: true, raft_responses: true, probe_responses: true, requests: true, applies: true };
+const HEALTHY: Link = Link {
+    heartbeats: true,
+    raft_responses: true,
+    probe_responses: true,
+    requests: true,
+    reports: true,
+    applies: true,
+};
 const INBOUND_BLOCKED: Link =
     Link { raft_responses: false, probe_responses: false, applies: false, ..HEALTHY };
 const HEARTBEATS_ONLY: Link = Link { requests: false, ..INBOUND_BLOCKED };
@@ -93,6 +101,8 @@ impl Cluster {
         self.applied.extend(with(|link| link.applies).map(|id| (id, self.state.revision)));
         for id in with(|link| link.requests) {
             self.reachability.admit_lease_request(id);
+        }
+        for id in with(|link| link.requests && link.reports) {
             self.reachability.record_report(id, self.applied[&id]);
         }
         for action in actions {
@@ -234,6 +244,27 @@ fn leader_without_requests_or_heartbeats_hands_over() {
         if link.heartbeats {
             assert_eq!(cluster.reach(STANDBY), Reach::Lost(Fault::NoRequests), "the transfer has failed");
         }
+    }
+}
+
+#[test]
+fn leader_hands_over_to_a_responding_voter_only_if_the_other_is_up_and_affected_too() {
+    let (no_requests, no_reports) = (Link { requests: false, ..HEALTHY }, Link { reports: false, ..HEALTHY });
+    for (case, owner, standby, successor) in [
+        ("owner without contact", HEARTBEATS_ONLY, no_requests, Some(STANDBY)),
+        ("standby without contact", no_requests, HEARTBEATS_ONLY, Some(OWNER)),
+        ("no reports", no_reports, no_reports, Some(OWNER)),
+        ("no contact and no reports", HEARTBEATS_ONLY, no_reports, Some(STANDBY)),
+        ("one is down", DEAD, no_requests, None),
+        ("one without requests", HEALTHY, no_requests, None),
+        ("one without reports", HEALTHY, no_reports, None),
+        ("one without contact", HEARTBEATS_ONLY, HEALTHY, None),
+    ] {
+        let mut cluster = Cluster::with_link(OWNER, owner);
+        cluster.links.insert(STANDBY, standby);
+        cluster.run(7_000);
+        cluster.log.retain(|action| matches!(action, Action::HandOver(_)));
+        assert_eq!(cluster.log, Vec::from_iter(successor.map(Action::HandOver)), "{case}");
     }
 }
 
