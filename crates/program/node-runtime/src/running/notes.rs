@@ -225,9 +225,8 @@ async fn exchange_now(running: &Arc<LocalResources>, peer: NodeId) {
             return replace_peer_notes(running, peer, &reported);
         }
     }
-    if running.node.supports_protocol(2) {
-        running.lock().note_exchanges_due.insert(peer);
-    } else {
+    running.lock().note_exchanges_due.insert(peer);
+    if !running.node.supports_protocol(2) {
         // A node of version 0.1.0 accepts only single notes, and sends its own unprompted.
         own_notes(running).notes.into_iter().for_each(|note| send_note(running, peer, note));
     }
@@ -239,9 +238,12 @@ async fn exchange_now(running: &Arc<LocalResources>, peer: NodeId) {
 pub async fn retry_exchanges(running: Arc<LocalResources>) {
     loop {
         clock::next_tick(EXCHANGE_RETRY_INTERVAL).await;
+        // The protocol is also unknown while the database is closed, so the exchanges stay due.
+        if !running.node.supports_protocol(2) {
+            continue;
+        }
         let due = std::mem::take(&mut running.lock().note_exchanges_due);
-        let up =
-            due.into_iter().filter(|peer| running.node.is_up(*peer) && running.node.supports_protocol(2));
+        let up = due.into_iter().filter(|peer| running.node.is_up(*peer));
         futures::future::join_all(up.map(|peer| exchange_now(&running, peer))).await;
     }
 }

@@ -99,7 +99,8 @@ fn attributes_reach_a_restarted_daemon_whose_first_exchange_failed() {
     cluster.nodes().for_each(install_agent);
     cluster.form(1..=3);
     let [n1, n2, n3] = cluster.all();
-    n1.apply(FILE).exited(0);
+    // An instance on n3 would cause another exchange when it starts.
+    n1.apply(&FILE.replace("[group.clones]", "possible_owners = [\"n1\", \"n2\"]\n[group.clones]")).exited(0);
     let has_attribute = |status: &api::Status, of: Node<'_>| {
         status.nodes.iter().any(|node| node.name == of.name() && node.attributes.contains_key("pingd"))
     };
@@ -114,11 +115,17 @@ fn attributes_reach_a_restarted_daemon_whose_first_exchange_failed() {
          nft add rule inet t on_input ip saddr {{ 10.99.0.{id}, 10.99.1.{id} }} tcp dport 7400 reject with tcp reset
          nft add rule inet t on_output ip daddr {{ 10.99.0.{id}, 10.99.1.{id} }} tcp dport 7400 reject with tcp reset"
     ));
+    // The first heartbeats can arrive before the database is open, when the cluster's protocol is still unknown.
+    let database = n3.data_path("cluster.redb");
+    n3.sh(&format!("mv {database} {database}.hidden"));
     n3.start();
+    n3.until("a closed database", |status| status.membership.phase == api::Phase::DatabaseUnusable);
+    n3.sh(&format!("mv {database}.hidden {database}"));
     let status = n3.until("the notes of one peer", |status| {
         status.quorum.present == 3 && has_attribute(status, reachable)
     });
     assert!(!has_attribute(&status, blocked), "the firewall has not prevented the exchange");
-    n3.sh("nft delete table inet t");
+    // The peer still cannot connect, so only n3 can repeat the exchange.
+    n3.sh("nft flush chain inet t on_output");
     n3.until("the notes of the other peer", |status| has_attribute(status, blocked));
 }
