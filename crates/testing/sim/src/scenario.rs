@@ -124,8 +124,9 @@ pub const SCENARIOS: [Scenario; 11] = [
         power: 2,
         kills: 2,
         disks: 3,
-        members: 6,
-        steps: 26,
+        // A member is removed only after one has been added, so a run needs many changes.
+        members: 12,
+        steps: 36,
         required_events: &[
             "engines stopped by disk errors",
             "power lost or processes killed",

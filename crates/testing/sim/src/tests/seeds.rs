@@ -44,9 +44,10 @@ fn run_scenario(scenario: &Scenario) {
 #[test]
 #[ignore = "cargo xtask test"]
 fn removed_leader_and_early_loss_of_the_record_are_no_violations() {
-    for (scenario, seed) in [(&SCENARIOS[5], 7_200_074), (&SCENARIOS[8], 7_200_000)] {
+    let fewer_changes = Scenario { members: 6, steps: 26, ..SCENARIOS[5] };
+    for (scenario, seed) in [(&fewer_changes, 7_200_074), (&SCENARIOS[8], 7_200_000)] {
         let report = run(scenario, seed, None, false);
-        assert!(report.violations.is_empty(), "{:#?}: {}", report.violations, report.replay_command());
+        assert!(report.violations.is_empty(), "seed {seed}: {:#?}", report.violations);
     }
 }
 
