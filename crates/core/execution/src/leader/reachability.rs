@@ -278,9 +278,18 @@ impl Reachability {
             return responding.find(|(_, peer)| peer.silent_for(now) > timeout).map(|(id, _)| *id);
         }
         // Only the successor has to respond. A voter that this node cannot reach either is no less affected.
-        let affected = voters().filter(|(_, peer)| peer.requests_missing_for(now) > tick.timers.lease);
-        let overdue = responding.find(|(_, peer)| peer.requests_missing_for(now) > timeout);
-        overdue.filter(|_| is_majority(affected.count())).map(|(id, _)| *id)
+        let (successor_id, successor) =
+            responding.find(|(_, peer)| peer.requests_missing_for(now) > timeout)?;
+        // The heartbeats of a restarted daemon count only after a handshake, so it can be down for this node alone. The
+        // timeout allows for a delayed response to the probe, which lists no members before protocol 3.
+        let is_up_for_successor = |id: NodeId, peer: &Peer| {
+            tick.state.supports_protocol(3)
+                && successor.confirmed_heartbeats_at(id).is_some_and(|at| peer.silent_for(at) > timeout)
+        };
+        let affected = voters().filter(|(id, peer)| {
+            peer.requests_missing_for(now) > tick.timers.lease || is_up_for_successor(**id, peer)
+        });
+        is_majority(affected.count()).then_some(*successor_id)
     }
 }
 

@@ -90,3 +90,27 @@ fn faults_between_followers_are_found_in_the_responses_and_in_new_connections() 
     other.sh("nft delete table inet path");
     leader.until("protection", is_protected_without_alarm);
 }
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn leader_behind_a_small_mtu_hands_over_when_the_followers_need_new_connections() {
+    let cluster = formed!(3);
+    cluster.nodes().for_each(disable_segmentation_offload);
+    let leader = cluster.wait_until_settled(&cluster.all::<3>());
+    let (restarted, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let owners = format!("possible_owners = [\"{}\"]\n[[group.resource]]", other.name());
+    leader.apply(&FILE.replace("[[group.resource]]", &owners)).ok();
+    wait_online_on(leader, other);
+
+    drop_packets(leader, "input", "meta length > 1000");
+    restarted.kill();
+    restarted.start();
+    // Closes the established connections to the leader, as a large report would.
+    leader
+        .sh(r#"ports=$(ss -Htn state established '( sport = :7400 )' | sed 's/.*://' | sort -u | paste -sd,)
+           nft "add rule inet path rules tcp dport 7400 tcp sport { $ports } reject with tcp reset""#);
+    restarted.until("another leader", |status| {
+        status.quorum.has && status.leader.as_deref().is_some_and(|name| name != leader.name())
+    });
+    wait_online_on(restarted, other);
+}

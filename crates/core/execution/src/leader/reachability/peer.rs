@@ -6,7 +6,7 @@ use crate::takeover_wait;
 use lease::Wait;
 use model::stored::ClusterState;
 use model::{Moment, NodeId, Revision};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A node that has not responded for this long is probed at this interval. Raft heartbeats time out after one heartbeat
@@ -46,6 +46,8 @@ pub(super) struct Peer {
     /// The latest fault, and when it was last present.
     fault: Option<(Fault, Moment)>,
     links: BTreeMap<LinkFault, LinkState>,
+    /// The time of the last response to a probe, and the members from which the node then received no heartbeats.
+    silent_members: Option<(Moment, BTreeSet<NodeId>)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -103,6 +105,11 @@ impl Peer {
         self.lease_request_age(now).max(now.since(self.reported_at).saturating_sub(REPORT_ALLOWANCE))
     }
 
+    /// The last time at which the node reported heartbeats from `member`, unless it has reported their loss since.
+    pub(super) fn confirmed_heartbeats_at(&self, member: NodeId) -> Option<Moment> {
+        self.silent_members.as_ref().filter(|(_, silent)| !silent.contains(&member)).map(|(at, _)| *at)
+    }
+
     pub(super) fn link_faults(&self) -> impl Iterator<Item = LinkFault> + '_ {
         self.links.iter().filter(|(_, link)| link.is_raised).map(|(fault, _)| *fault)
     }
@@ -127,6 +134,7 @@ impl Peer {
 
     pub(super) fn record_probe_response(&mut self, now: Moment, links: &BrokenLinks) {
         self.record_response(now);
+        self.silent_members = Some((now, links.no_heartbeats.clone()));
         let silent = links.no_heartbeats.iter().copied().map(LinkFault::NoHeartbeatsFrom);
         let faults = silent.chain(links.no_answers.iter().copied().map(LinkFault::NoResponsesFrom));
         let new = LinkState { since: now, is_raised: false };

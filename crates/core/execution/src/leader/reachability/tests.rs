@@ -248,14 +248,13 @@ fn leader_without_requests_or_heartbeats_hands_over() {
 }
 
 #[test]
-fn leader_hands_over_to_a_responding_voter_only_if_the_other_is_up_and_affected_too() {
+fn leader_hands_over_to_a_responding_voter_only_if_the_other_is_affected_too() {
     let (no_requests, no_reports) = (Link { requests: false, ..HEALTHY }, Link { reports: false, ..HEALTHY });
     for (case, owner, standby, successor) in [
         ("owner without contact", HEARTBEATS_ONLY, no_requests, Some(STANDBY)),
         ("standby without contact", no_requests, HEARTBEATS_ONLY, Some(OWNER)),
         ("no reports", no_reports, no_reports, Some(OWNER)),
         ("no contact and no reports", HEARTBEATS_ONLY, no_reports, Some(STANDBY)),
-        ("one is down", DEAD, no_requests, None),
         ("one without requests", HEALTHY, no_requests, None),
         ("one without reports", HEALTHY, no_reports, None),
         ("one without contact", HEARTBEATS_ONLY, HEALTHY, None),
@@ -265,6 +264,23 @@ fn leader_hands_over_to_a_responding_voter_only_if_the_other_is_up_and_affected_
         cluster.run(7_000);
         cluster.log.retain(|action| matches!(action, Action::HandOver(_)));
         assert_eq!(cluster.log, Vec::from_iter(successor.map(Action::HandOver)), "{case}");
+    }
+}
+
+#[test]
+fn silent_voter_counts_against_the_leader_only_while_the_successor_receives_its_heartbeats() {
+    for (protocol, confirmed_ms, hands_over) in [(3, 7_000, true), (3, 2_900, false), (2, 7_000, false)] {
+        let mut cluster = Cluster::with_link(OWNER, DEAD);
+        cluster.state.nodes.values_mut().for_each(|member| member.protocol.min = protocol);
+        cluster.links.insert(STANDBY, Link { requests: false, ..HEALTHY });
+        cluster.run(confirmed_ms);
+        cluster.broken.no_heartbeats.insert(OWNER);
+        cluster.run(10_000);
+        assert_eq!(
+            cluster.log.contains(&Action::HandOver(STANDBY)),
+            hands_over,
+            "{protocol}, {confirmed_ms} ms"
+        );
     }
 }
 
