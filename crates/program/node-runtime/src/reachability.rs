@@ -130,7 +130,7 @@ async fn hand_over(node: Arc<LocalMember>, engine: NodeEngine, successor: NodeId
     let _membership_guard = node.membership_lock.lock().await;
     match (engine.transfer_leadership(successor).await, node.members.member(successor)) {
         (Ok(()), Some(to)) => {
-            let reason = "it receives no heartbeats or no requests from most voters".to_owned();
+            let reason = "its contact with most voters is faulty".to_owned();
             node.log.raise(events::LeadershipTransferred { from: node.name().clone(), to: to.name, reason });
         }
         (Ok(()), None) => {}

@@ -262,7 +262,7 @@ impl Reachability {
         }
     }
 
-    /// The node that should lead instead, if this one receives no heartbeats or no requests from most voters.
+    /// The node that should lead instead, if this one cannot work with most voters although they are running.
     ///
     /// With two nodes, either could be at fault and the leader can run everything itself, so it keeps the leadership.
     fn hand_over_target(&self, tick: &Tick<'_>) -> Option<NodeId> {
@@ -287,7 +287,9 @@ impl Reachability {
                 && successor.confirmed_heartbeats_at(id).is_some_and(|at| peer.silent_for(at) > timeout)
         };
         let affected = voters().filter(|(id, peer)| {
-            peer.requests_missing_for(now) > tick.timers.lease || is_up_for_successor(**id, peer)
+            peer.reachability().fault().is_some()
+                || peer.requests_missing_for(now) > tick.timers.lease
+                || is_up_for_successor(**id, peer)
         });
         is_majority(affected.count()).then_some(*successor_id)
     }

@@ -14,8 +14,8 @@ fn has_alarm(status: &Status, node: Node<'_>, words: &str) -> bool {
 /// Drops the packets that match `rule` at a hook of the node.
 fn drop_packets(node: Node<'_>, hook: &str, rule: &str) {
     node.sh(&format!(
-        "nft 'add table inet path; add chain inet path rules {{ type filter hook {hook} priority 0; }}; \
-         add rule inet path rules {rule} drop'"
+        "nft 'add table inet path; add chain inet path on_{hook} {{ type filter hook {hook} priority 0; }}; \
+         add rule inet path on_{hook} {rule} drop'"
     ));
 }
 
@@ -102,13 +102,15 @@ fn leader_behind_a_small_mtu_hands_over_when_the_followers_need_new_connections(
     leader.apply(&FILE.replace("[[group.resource]]", &owners)).ok();
     wait_online_on(leader, other);
 
-    drop_packets(leader, "input", "meta length > 1000");
+    for hook in ["input", "output"] {
+        drop_packets(leader, hook, "meta length > 1000");
+    }
     restarted.kill();
     restarted.start();
     // Closes the established connections to the leader, as a large report would.
     leader
         .sh(r#"ports=$(ss -Htn state established '( sport = :7400 )' | sed 's/.*://' | sort -u | paste -sd,)
-           nft "add rule inet path rules tcp dport 7400 tcp sport { $ports } reject with tcp reset""#);
+           nft "add rule inet path on_input tcp dport 7400 tcp sport { $ports } reject with tcp reset""#);
     restarted.until("another leader", |status| {
         status.quorum.has && status.leader.as_deref().is_some_and(|name| name != leader.name())
     });

@@ -255,6 +255,7 @@ fn leader_hands_over_to_a_responding_voter_only_if_the_other_is_affected_too() {
         ("standby without contact", no_requests, HEARTBEATS_ONLY, Some(OWNER)),
         ("no reports", no_reports, no_reports, Some(OWNER)),
         ("no contact and no reports", HEARTBEATS_ONLY, no_reports, Some(STANDBY)),
+        ("no responses and no reports", INBOUND_BLOCKED, no_reports, Some(STANDBY)),
         ("one without requests", HEALTHY, no_requests, None),
         ("one without reports", HEALTHY, no_reports, None),
         ("one without contact", HEARTBEATS_ONLY, HEALTHY, None),
