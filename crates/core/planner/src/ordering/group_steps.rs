@@ -228,14 +228,15 @@ fn start_resources<'a>(
     draft: &mut Draft<'a>,
 ) -> IndexVec<ResourceIx, Option<usize>> {
     let mut starts = IndexVec::filled(group.spec.resources.len(), None);
-    let waiting = crate::problem::added_resources::waiting_resources(problem, group, node);
+    let keeps_running = |resource| is_up(instance, retained, resource);
+    let waiting = crate::problem::added_resources::waiting_resources(problem, group, node, keeps_running);
     for (resource, spec) in group.resources().filter(|(resource, _)| !waiting.contains(resource)) {
         let ignored = spec.policy.on_fail == OnFail::Ignore
             && instance.is_some_and(|instance| instance.states[resource] == State::Failed)
             && retained.is_some_and(|retained| retained.stop_cause(resource).is_none());
         let given_up =
             spec.policy.optional && restart_limit_reached(problem, group, resource, node).is_some();
-        if is_up(instance, retained, resource) || ignored || given_up || spec.policy.unmanaged {
+        if keeps_running(resource) || ignored || given_up || spec.policy.unmanaged {
             continue;
         }
         let cause = match (retained.and_then(|retained| retained.stop_cause(resource)), instance) {

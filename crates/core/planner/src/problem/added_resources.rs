@@ -30,23 +30,26 @@ pub(crate) fn blocking_problem<'a>(
     reasons.find(|reason| reason.degree == Degree::Unable && reason.applies_to(group.name(), spec))
 }
 
-/// The resources that are not started on a node: those with a [`blocking_problem`], and their stopped dependents.
+/// The resources that are not started on a node: those with a [`blocking_problem`], and their dependents that are
+/// stopped or will be.
 pub(crate) fn waiting_resources(
     problem: &Problem<'_>,
     group: &Group<'_>,
     node: NodeIx,
+    keeps_running: impl Fn(ResourceIx) -> bool,
 ) -> BTreeSet<ResourceIx> {
     let resources = group.resources().map(|(ix, _)| ix);
     let mut waiting: BTreeSet<_> =
         resources.filter(|ix| blocking_problem(problem, group, *ix, node).is_some()).collect();
-    let Some(instance) = group.instance_on(node).filter(|_| !waiting.is_empty()) else { return waiting };
+    if waiting.is_empty() {
+        return waiting;
+    }
     let needs = group.dependencies();
     loop {
         let is_unmet = |any_of: &Vec<ResourceIx>| {
             !any_of.is_empty() && any_of.iter().all(|other| waiting.contains(other))
         };
-        let mut stopped =
-            needs.iter().filter(|(ix, _)| !waiting.contains(ix) && !instance.states[*ix].is_serving());
+        let mut stopped = needs.iter().filter(|(ix, _)| !waiting.contains(ix) && !keeps_running(*ix));
         let Some((next, _)) = stopped.find(|(_, needs)| needs.iter().any(is_unmet)) else { return waiting };
         waiting.insert(next);
     }
