@@ -1,5 +1,6 @@
 //! Tests of the runner, with a simulated node that executes its effects.
 
+mod arbitration;
 mod enforcement;
 mod failed_checks;
 mod gates;
