@@ -61,22 +61,22 @@ impl Mutation {
     /// Each mutation with the seed that detected it most recently, which is tried first.
     const ALL: [(Self, u64); 17] = [
         (Self::FromReceipt, 34),
-        (Self::NoInFlight, 38),
-        (Self::WatchdogFedWhenOverdue, 5),
+        (Self::NoInFlight, 8),
+        (Self::WatchdogFedWhenOverdue, 47),
         (Self::SharedStorageIgnored, 15),
         (Self::MissingGateIgnored, 29),
         (Self::StartBeforeCommit, 0),
         (Self::NoQuorum, 4),
         (Self::RevocationSkipped, 0),
-        (Self::ReleasedBeforeStopped, 158),
+        (Self::ReleasedBeforeStopped, 9),
         (Self::MonitorIgnoresDeadline, 86),
         (Self::RelativeDeadline, 208),
         (Self::TakeoverByWallClock, 17),
         (Self::EvidenceIgnored, 3),
         (Self::EvidenceOfOne, 76),
-        (Self::VoterAnswersBoth, 22),
-        (Self::SameIncarnation, 29),
-        (Self::OrdersOfAnyGeneration, 4),
+        (Self::VoterAnswersBoth, 8),
+        (Self::SameIncarnation, 3),
+        (Self::OrdersOfAnyGeneration, 0),
     ];
 }
 
