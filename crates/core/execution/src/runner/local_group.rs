@@ -123,15 +123,25 @@ impl LocalGroup {
     /// Resets the newcomers when the group is opened. If it was found running, its other resources are newcomers.
     pub(super) fn reset_newcomers(&mut self, found_running: bool) {
         for resource in self.resources.values_mut() {
-            let event = if !found_running || resource.state().is_serving() {
-                AdmissionEvent::JoinedGroup
-            } else if resource.has_start_note {
-                AdmissionEvent::StoppedInRunningGroup
-            } else {
-                AdmissionEvent::Added(Provenance::New)
-            };
+            let event = if found_running { adoption_event(resource) } else { AdmissionEvent::JoinedGroup };
             resource.admission.apply(event);
         }
+    }
+
+    /// The resources that were added while the group ran. A restarted daemon also reports them before it has a lease to
+    /// adopt the group. Otherwise the leader would stop the group for an added resource that this node cannot run.
+    fn added_resources(&self) -> Vec<ResourceName> {
+        if !self.phase().is_closed() {
+            self.select(|resource| resource.admission.is_added())
+        } else if self.has_serving_resource() {
+            self.select(|resource| matches!(adoption_event(resource), AdmissionEvent::Added(_)))
+        } else {
+            Vec::new()
+        }
+    }
+
+    pub(super) fn has_serving_resource(&self) -> bool {
+        self.resources.values().any(|resource| resource.state().is_serving())
     }
 
     /// Whether an added resource has failed, and this node stops it without an order.
@@ -181,7 +191,6 @@ impl LocalGroup {
             let state = if self.recovers_locally(resource) { State::Starting } else { resource.state() };
             (name.clone(), ResourceReport { state, text: resource.text.clone() })
         };
-        let added = self.select(|resource| resource.admission.is_added() && !self.phase().is_closed());
         InstanceReport {
             open: self.phase().generation(),
             primary: self.primary,
@@ -191,10 +200,21 @@ impl LocalGroup {
             failures: self.failures.clone(),
             replication: (self.resources.values().filter(|resource| resource.state().is_serving()))
                 .find_map(|resource| resource.replication.clone()),
-            added: added.into_iter().collect(),
+            added: self.added_resources().into_iter().collect(),
             arbitration: self.arbitration.clone(),
             standby: self.standby.clone().filter(|_| self.spec.is_some()),
             observations: list_observations(self).map(|(name, it)| (name.clone(), it.clone())).collect(),
         }
+    }
+}
+
+/// How a resource is admitted when its group is found running.
+fn adoption_event(resource: &LocalResource) -> AdmissionEvent {
+    if resource.state().is_serving() {
+        AdmissionEvent::JoinedGroup
+    } else if resource.has_start_note {
+        AdmissionEvent::StoppedInRunningGroup
+    } else {
+        AdmissionEvent::Added(Provenance::New)
     }
 }

@@ -470,9 +470,7 @@ impl Runner {
 }
 
 fn is_found_running(local: &LocalGroup, records: &Records) -> bool {
-    local.phase().is_closed()
-        && local.resources.values().any(|resource| resource.state().is_serving())
-        && !awaits_role(local, records)
+    local.phase().is_closed() && local.has_serving_resource() && !awaits_role(local, records)
 }
 
 /// Whether a closed group must be a replica, and has a resource that has not been probed yet.

@@ -1,7 +1,7 @@
 //! Failed groups recover automatically once the cause is removed, and unaffected groups keep running.
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
-use crate::e2e::failover::{FILE, online_on, wait_until_group_on};
+use crate::e2e::failover::{FILE, assert_owners, online_on, start_serving, wait_until_group_on};
 use api::GroupStatus;
 use lab::Network;
 use std::fs;
@@ -55,6 +55,38 @@ fn with_member(command: &str) -> String {
     FILE.replace("[[group]]\nname = \"batch\"", &member)
 }
 
+/// Adds the resource `late` to `web`, and waits until the leader lets it wait.
+fn add_resource_without_agent(node: Node<'_>) {
+    let missing_agent =
+        "[[group.resource]]\nname = \"late\"\ntype = \"ocf:e2e:Missing\"\n\n[[group]]\nname = \"batch\"";
+    node.apply(&FILE.replace("[[group]]\nname = \"batch\"", missing_agent)).ok();
+    wait_until_added_resource_waits(node);
+}
+
+fn wait_until_added_resource_waits(node: Node<'_>) {
+    eventually("a resource without an agent waits", || {
+        web(node).is_some_and(|web| web.reason.contains("the new resource `late` cannot run"))
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn group_with_a_waiting_resource_is_adopted_by_a_restarted_daemon() {
+    let cluster = formed!(3 of 4);
+    let [n1, n2, n3, _] = cluster.all();
+    let referee = start_serving(&cluster, FILE);
+    let generation = n1.group("web").generation;
+    add_resource_without_agent(n1);
+    n3.kill();
+    n3.start();
+    cluster.wait_until_settled(&[n1, n2, n3]);
+    wait_until_added_resource_waits(n3);
+    n1.apply(FILE).ok();
+    wait_until_group_on(n1, "web", "n3");
+    assert_eq!(n1.group("web").generation, generation, "the ownership is unchanged");
+    assert_owners(referee, &[3]);
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn new_resource_that_cannot_start_fails_alone_and_recovers_with_a_corrected_configuration() {
@@ -77,12 +109,7 @@ fn new_resource_that_cannot_start_fails_alone_and_recovers_with_a_corrected_conf
     // A drill would refuse this change.
     n1.run_with("apply --skip-validation --file -", &with_member(r#"["/bin/false"]"#)).ok();
     eventually("the resource has failed a third time", || state_of(n2, "extra").as_deref() == Some("failed"));
-    let missing_agent =
-        "[[group.resource]]\nname = \"late\"\ntype = \"ocf:e2e:Missing\"\n\n[[group]]\nname = \"batch\"";
-    n1.apply(&FILE.replace("[[group]]\nname = \"batch\"", missing_agent)).ok();
-    eventually("a resource without an agent waits", || {
-        web(n2).is_some_and(|web| web.reason.contains("the new resource `late` cannot run"))
-    });
+    add_resource_without_agent(n2);
     assert_eq!(state_of(n2, "ip").as_deref(), Some("online"));
     n1.apply(FILE).ok();
     eventually("the resource is removed", || state_of(n2, "extra").is_none());

@@ -47,6 +47,25 @@ fn rejected_probe_does_not_mark_started_resource_as_stopped() {
 }
 
 #[test]
+fn restarted_daemon_reports_an_added_resource_before_its_first_lease() {
+    let missing_agent = Outcome::failed(Failure::NotInstalled, "there is no such agent");
+    let added = |node: &TestNode| {
+        let report = node.runner.report(0);
+        Vec::from_iter(report.groups.get(&group("web")).into_iter().flat_map(|it| it.added.clone()))
+    };
+    for (probe, expected) in [(Outcome::running(), vec![resource("x")]), (Outcome::not_running(), vec![])] {
+        let mut node = TestNode::restarted();
+        node.runner.load_start_notes(notes(&spec(&[("d", "dummy")])));
+        node.apply_ownership(2, &spec(&[("d", "dummy"), ("x", "dummy")]), Some(1));
+        assert_eq!(node.finish_call(&probe), "probe d");
+        assert_eq!(node.finish_call(&missing_agent), "probe x");
+        assert_eq!(added(&node), expected, "before the lease");
+        node.heartbeat(2);
+        assert_eq!(added(&node), expected, "with the lease");
+    }
+}
+
+#[test]
 fn removed_resource_is_found_and_stopped_by_next_incarnation() {
     let mut node = TestNode::restarted();
     node.notes = notes(&spec(&[("d", "dummy")]));
