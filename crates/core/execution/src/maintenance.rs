@@ -40,6 +40,13 @@ impl Maintenance {
     }
 }
 
+/// When the planner defers the restarts in a group that has an unmanaged resource. It takes no action on the whole group.
+pub fn describe_unmanaged_deferral(group: &GroupSpec) -> Option<String> {
+    let unmanaged = group.resources.iter().filter(|resource| resource.policy.unmanaged);
+    let names: Vec<_> = unmanaged.map(|resource| format!("`{}`", resource.name)).collect();
+    (!names.is_empty()).then(|| format!("deferred while the unmanaged resource {} runs", names.join(" or ")))
+}
+
 /// Appends the remedy to the reason why a group is not online, if maintenance mode prevents its recovery.
 pub fn with_maintenance_remedy(state: &ClusterState, group: &GroupSpec, reason: &str) -> String {
     match Maintenance::of_group(state, group) {

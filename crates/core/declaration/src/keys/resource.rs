@@ -65,7 +65,10 @@ pub static RESOURCE: Table<ResourceSpec, ResourcePolicy> = Table {
             .defaults_to("`restarts` of the group")
             .bind(field!(policy.restarts)),
         Key::new("unmanaged", FLAG, "If true, the resource is monitored but never started or stopped.")
-            .details("While it runs, its group stays on that node; otherwise the group runs without it.")
+            .details(
+                "While it runs, the cluster takes no action on its group: **no resource is restarted, even after a \
+                 failure,** and the group moves only if its node is lost. Otherwise the group runs without it.",
+            )
             .defaults_to("`false`")
             .bind(field!(policy.unmanaged)),
         Key::diff_only("depends_on")

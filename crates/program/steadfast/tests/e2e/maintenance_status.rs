@@ -31,6 +31,34 @@ fn earlier_failure_does_not_turn_a_planned_stop_into_an_outage() {
 
 #[test]
 #[ignore = "cargo xtask test"]
+fn commands_name_the_unmanaged_resource_that_defers_a_restart() {
+    let file = |command: &str, is_unmanaged: bool| {
+        format!(
+            "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\nresource = [\
+             {{ name = 'app', type = 'process', command = {command}, exclusive = 'none' }},\
+             {{ name = 'legacy', type = 'dummy', unmanaged = {is_unmanaged} }}]\n"
+        )
+    };
+    let (first, second) = ("['/bin/sleep', '1000']", "['/bin/sleep', '2000']");
+    let deferral = "deferred while the unmanaged resource `legacy` runs";
+    let cluster = in_process!(1);
+    let [n1] = cluster.all();
+    n1.apply(&file(first, false)).ok();
+    wait_until_group_on(n1, "web", "n1");
+    n1.apply(&file(first, true)).ok();
+    eventually("the planner to leave the group alone", || n1.group("web").reason.contains("`legacy`"));
+    let response = n1.run("resource restart web/app").exited(0).stderr;
+    assert!(response.contains(deferral), "{response}");
+    let applied = n1.apply(&file(second, true)).ok();
+    assert!(applied.contains(deferral), "{applied}");
+    let restarts = || n1.events_with_id(events::ResourceRestarting::ENTRY.id).len();
+    assert_eq!(restarts(), 0);
+    n1.apply(&file(second, false)).ok();
+    eventually("the deferred restart", || restarts() > 0);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn commands_name_the_maintenance_mode_that_defers_them() {
     let cluster = in_process!(1);
     let [n1] = cluster.all();

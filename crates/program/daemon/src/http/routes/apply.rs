@@ -18,7 +18,7 @@ use axum::Json;
 use axum::extract::State;
 use declaration::{Severity, TypeDescriptions};
 use execution::forecast::Forecast;
-use execution::maintenance::Maintenance;
+use execution::maintenance::{Maintenance, describe_unmanaged_deferral};
 use model::desired::ClusterSpec;
 use model::stored::{Actor, ClusterState, Command, Rejection};
 use model::{ClusterName, Revision};
@@ -262,7 +262,9 @@ fn adapt_interruption(state: &ClusterState, line: String) -> Option<String> {
     Some(match Maintenance::of_group(state, spec) {
         Some(Maintenance::Unmanaged) => format!("{line} (deferred while the group is unmanaged)"),
         Some(_) => format!("{line} (deferred until maintenance mode ends)"),
-        None => line,
+        None => {
+            describe_unmanaged_deferral(spec).map(|deferral| format!("{line} ({deferral})")).unwrap_or(line)
+        }
     })
 }
 

@@ -8,7 +8,7 @@ use api_server::body::Body;
 use api_server::problem::ApiResult;
 use axum::Json;
 use axum::extract::{Path, State};
-use execution::maintenance::{Maintenance, with_maintenance_remedy};
+use execution::maintenance::{Maintenance, describe_unmanaged_deferral, with_maintenance_remedy};
 use execution::runner::OrderError;
 use model::desired::{GroupSpec, ResourceSpec};
 use model::stored::{Actor, ClusterState, Command, OwnershipStage};
@@ -77,8 +77,8 @@ async fn dispatch_action(
     let is_rolling = known.is_some_and(|known| is_rolling_restart(verb, known));
     if is_rolling && state.supports_protocol(ROLLING_RESTART_PROTOCOL) {
         let written = node.write(actor, Command::RestartInstances { group: id.group.clone() }).await?;
-        let text =
-            describe_restart(&state, &id, "will restart: the replicas one at a time, then the primary");
+        let progress = format!("{id} will restart: the replicas one at a time, then the primary");
+        let text = describe_restart(&state, &id, progress);
         return Ok(Json(Changed { revision: written.revision.0, text }));
     }
     let request = ResourceRequest { id: id.clone(), verb, by: actor.to_string() };
@@ -87,17 +87,23 @@ async fn dispatch_action(
     }
     let text = match verb {
         ResourceVerb::Fail => format!("a failure was injected into {id}"),
-        ResourceVerb::Restart => describe_restart(&state, &id, "is restarting on its current node"),
+        ResourceVerb::Restart => {
+            let progress = match spec.and_then(describe_unmanaged_deferral) {
+                Some(deferral) => format!("the restart of {id} is {deferral}"),
+                None => format!("{id} is restarting on its current node"),
+            };
+            describe_restart(&state, &id, progress)
+        }
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
 }
 
-/// `progress` describes a restart that begins now.
-fn describe_restart(state: &ClusterState, id: &ResourceId, progress: &str) -> String {
+/// `progress` is the description outside maintenance mode.
+fn describe_restart(state: &ClusterState, id: &ResourceId, progress: String) -> String {
     match state.spec.group(&id.group).and_then(|spec| Maintenance::of_group(state, spec)) {
         Some(setting) => format!("the restart of {id} is deferred until {}", setting.describe_end(&id.group)),
-        None => format!("{id} {progress}"),
+        None => progress,
     }
 }
 
