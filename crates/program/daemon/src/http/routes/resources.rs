@@ -87,16 +87,18 @@ async fn dispatch_action(
     }
     let text = match verb {
         ResourceVerb::Fail => format!("a failure was injected into {id}"),
-        ResourceVerb::Restart => {
-            let progress = match spec.and_then(describe_unmanaged_deferral) {
-                Some(deferral) => format!("the restart of {id} is {deferral}"),
-                None => format!("{id} is restarting on its current node"),
-            };
-            describe_restart(&state, &id, progress)
-        }
+        ResourceVerb::Restart => describe_restart(&state, &id, describe_planned_restart(spec, &id)),
         ResourceVerb::Clear => String::new(),
     };
     Ok(Json(Changed { revision: state.revision.0, text }))
+}
+
+/// The progress of a restart that the leader carries out.
+fn describe_planned_restart(group: Option<&GroupSpec>, id: &ResourceId) -> String {
+    match group.and_then(describe_unmanaged_deferral) {
+        Some(deferral) => format!("the restart of {id} is {deferral}"),
+        None => format!("{id} is restarting on its current node"),
+    }
 }
 
 /// `progress` is the description outside maintenance mode.
