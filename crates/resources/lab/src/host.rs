@@ -141,13 +141,6 @@ impl Host {
         Ok(())
     }
 
-    /// Like [`Host::kill`], but freezes the host first. The links are removed before the processes are killed, and a
-    /// running process could react to that.
-    pub fn freeze_and_kill(&self) -> Result<(), LabError> {
-        self.freeze()?;
-        self.kill()
-    }
-
     /// Powers the host off, and boots it with another init process.
     pub fn reboot_with(&self, init: Init) -> Result<(), LabError> {
         self.kill()?;
@@ -270,20 +263,19 @@ impl Host {
 
     fn power_off(&self) -> Result<(), LabError> {
         // Disconnect first: the kernel closes the connections of killed processes, but the peers of a
-        // host that lost power must receive nothing.
-        self.context.switch.unplug(&self.name);
+        // host that lost power must receive nothing. Remove the links last, or the processes could react to that.
+        self.context.switch.disconnect(&self.name);
         let cgroup = self.cgroup();
-        if cgroup.path().exists() {
-            cgroup.kill()?;
-        }
-        cgroup.remove()
+        let killed = if cgroup.path().exists() { cgroup.kill() } else { Ok(()) };
+        self.context.switch.unplug(&self.name);
+        killed.and_then(|()| cgroup.remove())
     }
 
     /// Returns a closure that simulates a watchdog reset: it disconnects and kills the host, which stays down.
     pub(crate) fn reset_action(&self) -> impl Fn() + Send + 'static {
         let (context, name, cgroup) = (self.context.clone(), self.name.clone(), self.cgroup());
         move || {
-            context.switch.unplug(&name);
+            context.switch.disconnect(&name);
             // This fails harmlessly if the host is already down.
             let _ = cgroup.kill();
         }

@@ -66,6 +66,13 @@ impl Switch {
         let _ = self.run_ip(&["-force", "-batch", "-"], &batch);
     }
 
+    /// Detaches the ports of a host from their bridges, if it has any. The host sees no change of its links.
+    pub(crate) fn disconnect(&self, host: &str) {
+        let batch: String =
+            Network::ALL.map(|network| format!("link set {} nomaster\n", port(host, network))).concat();
+        let _ = self.run_ip(&["-force", "-batch", "-"], &batch);
+    }
+
     /// Sets one switch port up or down. The host sees the carrier change.
     pub(crate) fn set_link(&self, host: &str, network: Network, up: bool) -> Result<(), LabError> {
         let state = if up { "up" } else { "down" };

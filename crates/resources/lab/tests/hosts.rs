@@ -166,6 +166,25 @@ fn killed_host_keeps_disk_and_restarts() {
 
 #[test]
 #[ignore = "cargo xtask test"]
+fn processes_of_killed_host_cannot_react_to_the_loss_of_its_links() {
+    let Some(lab) = lab::or_skip("processes_of_killed_host_cannot_react_to_the_loss_of_its_links", 1) else {
+        return;
+    };
+    let n1 = &lab.hosts()[0];
+    let exists = |path| n1.within(|| fs::exists(path).expect("readable")).expect("n1 is up");
+    let script = ": >/run/ready; while [ -e /proc/sys/net/ipv4/conf/eth0 ]; do :; done; : >/etc/reacted";
+    for _ in 0..5 {
+        n1.command("sh").args(["-c", script]).start_daemon("observer").expect("spawn");
+        let is_ready = || exists("/run/ready").then_some(());
+        lab::wait_for("the observer", Duration::from_secs(20), is_ready).expect("started");
+        n1.kill().expect("kill");
+        n1.start().expect("start");
+        assert!(!exists("/etc/reacted"));
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn peers_of_killed_host_see_no_connection_close() {
     let Some(lab) = lab::or_skip("peers_of_killed_host_see_no_connection_close", 2) else {
         return;

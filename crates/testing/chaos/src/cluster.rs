@@ -218,7 +218,7 @@ impl<'lab> Cluster<'lab> {
     }
 
     pub(crate) fn power_off(&self, member: HostId) -> Result<(), Error> {
-        Ok(self.host(member).freeze_and_kill()?)
+        Ok(self.host(member).kill()?)
     }
 
     /// Powers `member` on. Its daemon starts in the background, as an enabled unit does.

@@ -229,10 +229,10 @@ impl<'c> Node<'c> {
         }
     }
 
-    /// Cuts the host's power, so that no process can react to the loss of its links.
+    /// Cuts the host's power.
     pub(crate) fn power_off(self) {
         match self.0 {
-            Place::Lab(host) => host.freeze_and_kill().unwrap(),
+            Place::Lab(host) => host.kill().unwrap(),
             Place::InProcess(host) => host.power_off(),
         }
     }
