@@ -6,10 +6,12 @@
 //!
 //! * `observation`: the format on disk and between nodes. `store`: the bounded set of observations on one node.
 //! * `tracker`: turns the states of local instances into transitions. `recorder`: decides which observations to add.
+//! * `past_outage`: inserts an outage that was reported only after its end.
 //! * `spans`: when each instance served. `periods`: when the group was online, down or offline.
 //! * `phases`: the parts of an outage. `view`: the response of the API.
 
 mod observation;
+mod past_outage;
 mod periods;
 mod phases;
 mod recorder;

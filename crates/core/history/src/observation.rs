@@ -110,7 +110,7 @@ pub enum StopCause {
     LeaseExpiredWhileReachable,
     /// The group was set offline or removed from the configuration.
     Offline,
-    /// The leader ordered the stop or the demotion.
+    /// The leader ordered the stop or the demotion, or a user restarted a unit.
     Ordered,
     /// The group was live-migrated.
     Migrated,

@@ -4,6 +4,7 @@
 //! current situation, and adds the observations that are missing. A restart or a change of leader therefore loses none.
 
 use crate::observation::{Fact, Instance, Loss, StopCause};
+use crate::past_outage::Downtime;
 use crate::periods::is_recorded_as_wanted;
 use crate::spans::{SLACK_MS, Span, build_spans};
 use crate::store::Store;
@@ -90,6 +91,9 @@ pub struct Recorder {
     recorded_losses: BTreeSet<(Instance, GroupName, bool)>,
     /// The failures of each group in the database at the previous call, and the number of failures so far.
     failures: BTreeMap<GroupName, (Vec<FailureRecord>, u64)>,
+    /// The latest past outage of each group that does not serve. Until a new daemon has adopted or started the group,
+    /// it is unknown how far the span of the previous daemon reaches.
+    deferred_outages: BTreeMap<GroupName, Downtime>,
     /// An observation will be due when more time has passed.
     is_waiting: bool,
 }
@@ -107,17 +111,11 @@ impl Recorder {
         // Older daemons record nothing, so their groups would appear to be down.
         let is_enabled = here.state.supports_protocol(3);
         for transition in transitions {
-            match transition.change {
-                Change::Serving { generation, .. } => {
-                    self.serving.insert(transition.group.clone(), (generation, transition.at));
-                }
-                Change::Stopped { .. } => {
-                    self.serving.remove(&transition.group);
-                }
-                Change::Failed { .. } => {}
-            }
+            self.follow_transition(&transition);
             if is_enabled {
+                let group = transition.group.clone();
                 record_transition(store, transition, here);
+                self.record_deferred_outage(store, &group, here.me);
             }
         }
         if !is_enabled {
@@ -168,6 +166,24 @@ impl Recorder {
             }
         });
         counters.collect()
+    }
+
+    /// Updates the state of the local instances.
+    fn follow_transition(&mut self, Transition { group, at, change }: &Transition) {
+        match change {
+            Change::Serving { generation, .. } => _ = self.serving.insert(group.clone(), (*generation, *at)),
+            Change::Stopped { .. } => _ = self.serving.remove(group),
+            Change::Failed { .. } => {}
+            Change::WasDown(downtime) => _ = self.deferred_outages.insert(group.clone(), downtime.clone()),
+        }
+    }
+
+    fn record_deferred_outage(&mut self, store: &mut Store, group: &GroupName, me: &NodeName) {
+        if self.serving.contains_key(group)
+            && let Some(downtime) = self.deferred_outages.remove(group)
+        {
+            downtime.insert(store, group, me);
+        }
     }
 
     fn count_failures(&mut self, here: &Situation<'_>) {
@@ -281,6 +297,7 @@ fn record_transition(store: &mut Store, transition: Transition, here: &Situation
             let cause = if was_reachable { StopCause::LeaseExpiredWhileReachable } else { cause };
             Fact::Stopped { instance: own_instance(generation), cause, detail }
         }
+        Change::WasDown(_) => return,
         Change::Failed { .. } if has_recorded_failure(store, &group, here.me) => return,
         Change::Failed { start_ms, detail } => Fact::Failed { node: here.me.clone(), start_ms, detail },
     };

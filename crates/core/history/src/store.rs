@@ -77,6 +77,11 @@ impl Store {
         };
         let previous = self.observations_of(group).iter().rfind(is_related);
         let at = previous.map_or(at, |previous| at.max(crate::ms_after(previous.at, 1)));
+        self.add_backdated(group, at, fact);
+    }
+
+    /// Adds an observation of the local daemon at exactly this time, even if that precedes related ones.
+    pub(crate) fn add_backdated(&mut self, group: Option<&GroupName>, at: Timestamp, fact: Fact) {
         let seq = self.versions.get(&self.origin).map_or(1, |seq| seq + 1);
         self.insert(Observation { origin: self.origin, seq, at, group: group.cloned(), fact });
     }

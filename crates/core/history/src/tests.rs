@@ -211,6 +211,45 @@ fn time_offline_on_request_is_not_downtime() {
     assert_eq!(history_since(&store, 0).groups[0].availability_percent, Some(100.0));
 }
 
+/// Inserts past outages of n1, and returns the start and the duration of all incidents, oldest first.
+fn incidents_with(store: &mut Store, outages: &[(u64, u64)]) -> Vec<(u64, u64)> {
+    for (began, ended) in outages {
+        let (began, ended, cause) = (at(*began), at(*ended), StopCause::Failure);
+        let downtime = past_outage::Downtime { began, ended, cause, detail: String::new() };
+        downtime.insert(store, &web(), &instance(1).node);
+    }
+    let incidents = history_since(store, 0).incidents.into_iter().rev();
+    incidents.map(|it| (it.start.parse::<Timestamp>().unwrap().unix_ms(), it.duration_ms)).collect()
+}
+
+#[test]
+fn past_outage_is_recorded_once_at_its_own_time() {
+    // The second observation is the adoption by a new daemon.
+    let mut store = store_with([(0, serving(1)), (20_000, serving(1))]);
+    assert_eq!(incidents_with(&mut store, &[(10_000, 10_800)]), [(10_000, 800)]);
+    assert_eq!(incidents_with(&mut store, &[(9_998, 10_798), (10_002, 10_802)]), [(10_000, 800)]);
+    assert_eq!(store.all_observations().len(), 4);
+    store.add_own(Some(&web()), at(30_000), stopped(1, StopCause::Ordered));
+    assert_eq!(incidents_with(&mut store, &[]), [(10_000, 800), (30_000, 70_000)]);
+}
+
+#[test]
+fn past_outages_that_overlap_add_up_to_their_union() {
+    let mut store = store_with([(0, serving(1))]);
+    let incidents = incidents_with(&mut store, &[(13_000, 15_000), (10_000, 18_000)]);
+    assert_eq!(incidents, [(10_000, 5_000), (15_001, 2_999)]);
+}
+
+#[test]
+fn past_outage_changes_no_time_in_which_its_node_did_not_serve() {
+    let mut store =
+        store_with([(5_000, serving(1)), (10_000, stopped(1, StopCause::Ordered)), (11_000, serving(2))]);
+    assert_eq!(
+        incidents_with(&mut store, &[(1_000, 2_000), (10_100, 10_900), (20_000, 21_000)]),
+        [(10_000, 1_000)]
+    );
+}
+
 #[test]
 fn group_that_never_starts_is_down() {
     let history = history_since(&store_with([(0, Fact::Wanted { online: true })]), 0);

@@ -3,11 +3,14 @@
 //! The tracker runs whenever the runner changes, so that it misses no transition and its times are exact.
 
 use crate::observation::StopCause;
+use crate::past_outage::Downtime;
 use crate::{ms_before, to_ms};
-use execution::runner::{Interruption, ServiceStatus};
+use execution::runner::{Clock, Interruption, ServiceStatus};
 use model::stored::ClusterState;
-use model::{Generation, GroupName, Timestamp};
+use model::{Generation, GroupName, Moment, Timestamp};
+use resource_api::message::{PastOutage, RestartCause};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 /// The maximum number of queued transitions. Beyond it, the oldest are dropped.
 const QUEUE_LEN_MAX: usize = 20_000;
@@ -15,7 +18,7 @@ const QUEUE_LEN_MAX: usize = 20_000;
 /// The maximum length of the cause of a stop, in bytes.
 const DETAIL_BYTES_MAX: usize = 300;
 
-/// The start or the end of the service of a local instance, or a failure while it does not serve.
+/// The start or the end of the service of a local instance, a failure while it does not serve, or a past outage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
     pub(crate) group: GroupName,
@@ -40,6 +43,7 @@ pub(crate) enum Change {
         start_ms: Option<u64>,
         detail: String,
     },
+    WasDown(Downtime),
 }
 
 /// The last known state of each local instance.
@@ -79,6 +83,26 @@ impl Tracker {
         } else if is_starting {
             self.starting.entry(group).or_insert(now);
         }
+    }
+
+    /// Processes an outage of a resource that has already ended. The group serves without its optional resources.
+    pub fn observe_past_outage(&mut self, now: Clock, state: &ClusterState, outage: &PastOutage) {
+        let (group, name) = (&outage.id.group, &outage.id.resource);
+        let mut resources = state.spec.group(group).into_iter().flat_map(|spec| &spec.resources);
+        if !resources.any(|resource| resource.name == *name && !resource.policy.optional) {
+            return;
+        }
+        let to_wall = |ns| ms_before(now.wall, to_ms(now.boot.since(Moment(Duration::from_nanos(ns)))));
+        let downtime = Downtime {
+            began: to_wall(outage.began_boot_ns),
+            ended: to_wall(outage.ended_boot_ns),
+            cause: match outage.cause {
+                RestartCause::Failure => StopCause::Failure,
+                RestartCause::Request => StopCause::Ordered,
+            },
+            detail: truncate_detail(&format!("{name}: {}", outage.text)),
+        };
+        self.enqueue(Transition { group: group.clone(), at: now.wall, change: Change::WasDown(downtime) });
     }
 
     /// Queues a new failure, unless it ends the service: the stop then has it as its cause.

@@ -262,6 +262,11 @@ pub enum FromMonitor {
         /// Id of the resource.
         id: ResourceId,
     },
+    /// A watched resource runs, but was down for a while without having been reported as failed.
+    PastOutage {
+        /// The resource and the times.
+        outage: PastOutage,
+    },
     /// The library of a native plug-in cannot be used, and the process exits after this message. Only the types of that
     /// library become unavailable on this node.
     LoadFailed {
@@ -291,6 +296,31 @@ pub struct DuplicateAddress {
     /// The hardware address of the other host, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+}
+
+/// An outage that a service manager has ended by restarting the resource. A new monitor may report it again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PastOutage {
+    /// The resource.
+    pub id: ResourceId,
+    /// When it stopped running: nanoseconds on CLOCK_BOOTTIME.
+    pub began_boot_ns: u64,
+    /// When it ran again: nanoseconds on CLOCK_BOOTTIME.
+    pub ended_boot_ns: u64,
+    /// Why it was restarted.
+    pub cause: RestartCause,
+    /// The cause in words.
+    pub text: String,
+}
+
+/// The reason why a service manager restarted a resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RestartCause {
+    /// The resource exited or failed.
+    Failure,
+    /// A user or a program outside the cluster requested the restart.
+    Request,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -336,7 +366,7 @@ pub enum NoticedBy {
 #[cfg(test)]
 crate::golden::formats!(
     "message": Hello, ToMonitor, MonitorEnvironment, FromMonitor, DuplicateAddress, LoadStage,
-    TypeAvailability, NoticedBy,
+    TypeAvailability, NoticedBy, PastOutage, RestartCause,
 );
 
 #[cfg(test)]

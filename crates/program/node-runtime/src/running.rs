@@ -392,6 +392,7 @@ pub async fn handle_monitor_events(running: Arc<LocalResources>) {
             }
             Change::Noted(note) => notes::broadcast_note(&running, &note),
             Change::Replication(id, message) => replication::handle_message(&running, &id, message),
+            Change::PastOutage(outage) => service_log::track_past_outage(&running, &outage),
             // These are only logged as events.
             Change::DuplicateAddress(_) | Change::NetworkRepaired(_) => {}
         }

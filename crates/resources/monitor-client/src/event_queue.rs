@@ -8,7 +8,7 @@
 
 use model::{GroupName, Moment};
 use nonpoison::Mutex;
-use resource_api::message::{DuplicateAddress, NoticedBy};
+use resource_api::message::{DuplicateAddress, NoticedBy, PastOutage};
 use resource_api::notes::NoteKey;
 use resource_api::replication::ReplicationMessage;
 use resource_api::{CoalescingQueue, Note, Notes, Outcome, ResourceId};
@@ -37,6 +37,8 @@ pub enum MonitorEvent {
     DuplicateAddress(DuplicateAddress),
     /// The firewall rules of a container have been restored.
     NetworkRepaired(ResourceId),
+    /// A service manager has restarted a resource.
+    PastOutage(PastOutage),
     /// A message from an instance of a replicated group.
     Replication(ResourceId, ReplicationMessage),
 }
@@ -69,6 +71,7 @@ enum EventKey {
     Note(NoteKey),
     Address(ResourceId),
     Repair(ResourceId),
+    Outage(ResourceId),
     Replication(ResourceId, u8),
 }
 
@@ -131,6 +134,13 @@ impl EventSender {
     /// Queues a network repair of an open resource.
     pub(crate) fn send_network_repair(&self, id: ResourceId) {
         self.0.lock_queue().events.push(EventKey::Repair(id.clone()), |_| MonitorEvent::NetworkRepaired(id));
+        self.0.notify.notify_one();
+    }
+
+    /// Queues a past outage of an open resource.
+    pub(crate) fn send_past_outage(&self, outage: PastOutage) {
+        let key = EventKey::Outage(outage.id.clone());
+        self.0.lock_queue().events.push(key, |_| MonitorEvent::PastOutage(outage));
         self.0.notify.notify_one();
     }
 

@@ -209,6 +209,11 @@ fn dispatch_message(inner: &Inner, message: FromMonitor) {
                 inner.events.send_network_repair(id);
             }
         }
+        FromMonitor::PastOutage { outage } => {
+            if inner.calls().is_open(&outage.id) {
+                inner.events.send_past_outage(outage);
+            }
+        }
         FromMonitor::DuplicateAddress { found } => {
             if inner.calls().is_open(&found.id) {
                 inner.events.send_duplicate_address(found);

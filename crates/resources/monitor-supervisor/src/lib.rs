@@ -51,7 +51,7 @@ use crate::slot::Slot;
 use model::{AbsolutePath, GroupName, Moment, ResourceName, TypeName};
 use monitor_client::MonitorEvent;
 use nonpoison::Mutex;
-use resource_api::message::{DuplicateAddress, NoticedBy, TypeAvailability};
+use resource_api::message::{DuplicateAddress, NoticedBy, PastOutage, TypeAvailability};
 use resource_api::{Cluster, Failure, Instance, Note, Notes, Outcome, ResourceId, TypeDescription, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,6 +95,8 @@ pub enum Change {
     DuplicateAddress(DuplicateAddress),
     /// The firewall rules of a container have been restored.
     NetworkRepaired(ResourceId),
+    /// A service manager has restarted a resource.
+    PastOutage(PastOutage),
     /// A message from an instance of a replicated group.
     Replication(ResourceId, resource_api::replication::ReplicationMessage),
 }
@@ -110,6 +112,7 @@ impl From<MonitorEvent> for Change {
             MonitorEvent::Note(note) => Self::Noted(note),
             MonitorEvent::DuplicateAddress(found) => Self::DuplicateAddress(found),
             MonitorEvent::NetworkRepaired(id) => Self::NetworkRepaired(id),
+            MonitorEvent::PastOutage(outage) => Self::PastOutage(outage),
         }
     }
 }

@@ -33,6 +33,7 @@ enum ChangeKey {
     Note(NoteKey),
     Address(ResourceId),
     Repair(ResourceId),
+    Outage(ResourceId),
     Replication(ResourceId, u8),
 }
 
@@ -45,6 +46,7 @@ impl ChangeKey {
             Change::Noted(note) => Self::Note(note.key()),
             Change::DuplicateAddress(found) => Self::Address(found.id.clone()),
             Change::NetworkRepaired(id) => Self::Repair(id.clone()),
+            Change::PastOutage(outage) => Self::Outage(outage.id.clone()),
             Change::Replication(id, message) => Self::Replication(id.clone(), message.kind()),
         }
     }

@@ -2,6 +2,7 @@
 
 use super::LocalResources;
 use execution::Runner;
+use resource_api::message::PastOutage;
 
 /// Passes the changes of the runner to the tracker. Called with the runner locked.
 pub(crate) fn track_instances(running: &LocalResources, runner: &Runner) {
@@ -15,6 +16,12 @@ pub(crate) fn track_instances(running: &LocalResources, runner: &Runner) {
             .service_changes(now, since)
             .for_each(|status| tracker.observe_status(now.wall, &state, status));
     }
+}
+
+/// Passes an outage that a monitor has reported after its end to the tracker.
+pub(super) fn track_past_outage(running: &LocalResources, outage: &PastOutage) {
+    let Ok(state) = running.node.last_known_runtime_state() else { return };
+    running.service_log.tracker.lock().0.observe_past_outage(crate::running::now(), &state, outage);
 }
 
 /// The changes that the outage history has yet to read from the runner.

@@ -5,7 +5,7 @@ use crate::e2e::failover::{FILE, start_serving, wait_until_group_on};
 use crate::e2e::witness::boot;
 use api::{Events, History, Incident, IncidentCause, PeriodKind, PhaseKind};
 
-fn history_of_web(node: Node<'_>) -> Option<History> {
+pub(crate) fn history_of_web(node: Node<'_>) -> Option<History> {
     serde_json::from_str(&node.try_get("/v1/history?group=web")?).ok()
 }
 

@@ -2,13 +2,16 @@
 
 // needs-packages-full: haproxy, needrestart
 
-use crate::e2e::cluster::{Cluster, NAME, Node, eventually};
+use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use crate::e2e::cluster_stop::read_log;
 use crate::e2e::failover::wait_until_group_on;
+use crate::e2e::history::history_of_web;
 use crate::e2e::maintenance_restart::start_unit;
 use crate::e2e::reconfiguration::{systemctl, wait_until_gated, with_systemd};
+use api::IncidentCause;
 use events::ResourceFailed;
 use lab::Init;
+use model::Timestamp;
 
 const HAPROXY: &str = "/lib/systemd/system/haproxy.service";
 
@@ -85,6 +88,69 @@ fn systemctl_restart_of_haproxy_is_no_failure_but_a_crash_is() {
     // The exit code depends on the version: HAProxy 3.2 reports that it is ready before it exits.
     n3.try_sh("systemctl restart haproxy");
     eventually("the failed restart to count as a failure", || failures(n3) > 1);
+}
+
+/// Runs `script`, which interrupts the unit `app`. Returns the times just before that and after the unit is back.
+fn interrupt_app(owner: Node<'_>, script: &str) -> (Timestamp, Timestamp) {
+    let now = || Timestamp::from_unix_ms(owner.sh("date +%s%3N").trim().parse().unwrap());
+    let activation = || systemctl(owner, "show --value -p ActiveEnterTimestampMonotonic app");
+    let (previous, before) = (activation(), now());
+    owner.sh(script);
+    eventually("the unit to run again", || activation() != previous);
+    (before, now())
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn each_restart_by_systemd_is_one_incident_even_if_no_monitor_saw_it() {
+    const CRASH: &str = "systemctl kill --signal=KILL app";
+    let Some(cluster) = with_systemd(test_name!()) else { return };
+    let unit = "[Unit]\nStartLimitIntervalSec=0\n[Service]\nExecStartPre=/bin/sleep 0.2\n\
+                ExecStart=/bin/sleep infinity\nRestart=always\n";
+    let [n1, _, n3] = start_cluster(&cluster, "app", unit, "");
+    let signal_monitor = |signal: &str| {
+        let daemon = systemctl(n3, "show --value -p MainPID steadfast");
+        n3.sh(&format!("kill -{signal} $(pgrep -P {} -f ' monitor$')", daemon.trim()))
+    };
+    let mut count = 0;
+    let mut assert_recorded = |(before, after): (Timestamp, Timestamp), cause, reason: &str| {
+        count += 1;
+        let has_all = |history: &api::History| {
+            history.incidents.iter().filter(|incident| incident.end.is_some()).count() >= count
+        };
+        let incidents = wait_for(reason, || history_of_web(n1).filter(has_all)).incidents;
+        let (newest, start) = (&incidents[0], incidents[0].start.parse::<Timestamp>().unwrap());
+        assert_eq!((incidents.len(), newest.cause), (count, cause), "{incidents:?}");
+        assert!(newest.reason.contains(reason) && newest.duration_ms >= 195, "{newest:?}");
+        // The conversion to the wall clock rounds to milliseconds.
+        let (earliest_ms, latest_ms) = (before.unix_ms() - 5, after.unix_ms() + 5);
+        assert!(
+            earliest_ms <= start.unix_ms() && start.unix_ms() + newest.duration_ms <= latest_ms,
+            "{newest:?}"
+        );
+    };
+    eventually("the group to be online in the history", || {
+        history_of_web(n1)
+            .is_some_and(|it| it.groups[0].timeline.iter().any(|period| period.kind.is_online()))
+    });
+
+    for signal in ["CONT", "KILL"] {
+        signal_monitor("STOP");
+        let outage = interrupt_app(n3, CRASH);
+        signal_monitor(signal);
+        assert_recorded(outage, IncidentCause::Failure, "app.service exited, and systemd restarted it");
+    }
+    let outage = interrupt_app(n3, "systemctl restart app");
+    assert_recorded(outage, IncidentCause::Stopped, "app.service was restarted outside the cluster");
+    assert_eq!(failures(n3), 0);
+
+    n3.ok("maintenance on web");
+    systemctl(n3, "stop steadfast");
+    let outage = interrupt_app(n3, CRASH);
+    systemctl(n3, "start steadfast");
+    n1.until("the node is back", |status| status.nodes[2].state == api::NodeState::Up);
+    n1.ok("maintenance off web");
+    assert_recorded(outage, IncidentCause::Failure, "app.service exited, and systemd restarted it");
 }
 
 /// systemd would kill the daemon after 3 s, unless it extends the timeout.

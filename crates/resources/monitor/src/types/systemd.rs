@@ -4,6 +4,7 @@
 //! * [`bus`] is the client for systemd's private socket, which works without a message bus.
 //! * [`degradation`] finds the problems of a unit that runs.
 //! * [`journal`] reads the output of a unit that has failed.
+//! * [`restarts`] reports the time for which a unit was down during a restart by systemd.
 //! * [`service`] turns verbs into jobs and waits for their completion. [`watch`] follows its unit.
 //! * [`shutdown_order`] keeps systemd from stopping a unit before the cluster has moved it.
 //!
@@ -18,6 +19,7 @@ mod bus;
 mod degradation;
 mod journal;
 mod permission;
+mod restarts;
 mod service;
 mod shutdown_order;
 mod unit;
@@ -31,6 +33,7 @@ use nonpoison::Mutex;
 use permission::{InstalledSlice, StartPermission};
 use resource_api::message::TypeAvailability;
 use resource_api::{Failure, Instance, Outcome, TypeDescription};
+use restarts::RestartReporter;
 use service::Service;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -127,7 +130,8 @@ impl ResourceType for Unit {
                 self.installed_slice.clone(),
             )
         });
-        Ok(Arc::new(Service::new(self.name.clone(), self.bus.clone(), permission)))
+        let restarts = RestartReporter::new(instance.id.clone(), context.clone());
+        Ok(Arc::new(Service::new(self.name.clone(), self.bus.clone(), permission, restarts)))
     }
 }
 

@@ -200,6 +200,10 @@ fn expected_events(sent: &[FromMonitor]) -> Vec<MonitorEvent> {
                 events.retain(|known| !matches!(known, MonitorEvent::NetworkRepaired(_)));
                 events.push(MonitorEvent::NetworkRepaired(of));
             }
+            FromMonitor::PastOutage { outage } if outage.id == id() => {
+                events.retain(|known| !matches!(known, MonitorEvent::PastOutage(_)));
+                events.push(MonitorEvent::PastOutage(outage));
+            }
             FromMonitor::DuplicateAddress { found } if found.id == id() => {
                 events.retain(|known| !matches!(known, MonitorEvent::DuplicateAddress(_)));
                 events.push(MonitorEvent::DuplicateAddress(found));

@@ -361,6 +361,12 @@ impl Property for i32 {
     }
 }
 
+impl Property for u64 {
+    fn from(value: Value) -> Option<Self> {
+        if let Value::Unsigned64(number) = value { Some(number) } else { None }
+    }
+}
+
 impl Property for bool {
     fn from(value: Value) -> Option<Self> {
         if let Value::Flag(flag) = value { Some(flag) } else { None }

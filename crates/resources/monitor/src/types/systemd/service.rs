@@ -11,6 +11,7 @@ use super::bus::{Arg, Bus, BusError, Connection, SERVICE, Signal, UNIT};
 use super::degradation;
 use super::journal::{wait_for_output, with_unit_output};
 use super::permission::StartPermission;
+use super::restarts::{Activation, RestartReporter};
 use super::shutdown_order;
 use super::unit::{self, UnitState};
 use super::watch::{UnitError, UnitWatch};
@@ -47,6 +48,7 @@ pub(super) struct Service {
     is_required: AtomicBool,
     /// The degradation that was found when the running unit was last examined.
     problem: Mutex<Option<String>>,
+    restarts: RestartReporter,
 }
 
 /// Returns the arguments of a job. The mode `replace` cancels any conflicting job.
@@ -55,7 +57,12 @@ fn job_args(unit: &str) -> [Arg<'_>; 2] {
 }
 
 impl Service {
-    pub(super) fn new(unit: String, bus: Arc<Bus>, permission: Option<StartPermission>) -> Self {
+    pub(super) fn new(
+        unit: String,
+        bus: Arc<Bus>,
+        permission: Option<StartPermission>,
+        restarts: RestartReporter,
+    ) -> Self {
         let (transition_lock, cached, is_required) =
             (Arc::default(), Mutex::default(), AtomicBool::new(false));
         Self {
@@ -66,6 +73,7 @@ impl Service {
             permission,
             is_required,
             problem: Mutex::default(),
+            restarts,
         }
     }
 
@@ -456,19 +464,18 @@ impl Service {
     async fn wait_for_failure(&self) -> Result<Outcome, UnitError> {
         let mut watch = self.watch_unit().await?;
         let cached = CachedStateGuard(self);
-        let (mut known_restarts, mut deadline) = (None, None);
+        let (mut known, mut deadline) = (None, None);
         loop {
             let state = self.read_state(&watch).await?;
-            // `Restart=` enqueues the same job as `systemctl restart`, but also increments this counter.
-            let restarts = watch.optional_property::<i32>(SERVICE, "NRestarts").await;
-            let restarts = restarts.map_err(|error| self.classify_error(error))?;
+            let latest = Activation::read(&watch).await.map_err(|error| self.classify_error(error))?;
             if state.is_running() {
-                (known_restarts, deadline) = (Some(restarts), None);
+                self.restarts.report(&self.unit, known.as_ref(), &latest);
+                (known, deadline) = (Some(latest), None);
                 cached.set(Outcome::running());
                 watch.next_signal().await?;
                 continue;
             }
-            if !state.is_restarting() || known_restarts.is_some_and(|known| restarts > known) {
+            if !state.is_restarting() || known.is_some_and(|known| latest.has_failed_since(&known)) {
                 return Ok(with_unit_output(state.health_outcome(), &watch.id, &state, UNIX_EPOCH).await);
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + RESTART_TIMEOUT);

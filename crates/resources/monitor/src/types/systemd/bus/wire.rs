@@ -21,6 +21,8 @@ pub(in super::super) enum Value {
     Text(u8, String),
     /// Any integer of at most 32 bits.
     Number(i64),
+    /// `t`.
+    Unsigned64(u64),
     /// `b`.
     Flag(bool),
     /// An array. Its elements have one type.
@@ -194,7 +196,12 @@ impl<'a> Reader<'a> {
             b'q' => Value::Number(self.u16()?.into()),
             b'i' => Value::Number(self.u32()?.cast_signed().into()),
             b'u' | b'h' => Value::Number(self.u32()?.into()),
-            b'x' | b't' | b'd' => {
+            b't' => {
+                self.align(8)?;
+                let (first, second) = (u64::from(self.u32()?), u64::from(self.u32()?));
+                Value::Unsigned64(if self.big { first << 32 | second } else { second << 32 | first })
+            }
+            b'x' | b'd' => {
                 self.align(8)?;
                 self.take(8)?;
                 Value::Other
@@ -294,6 +301,10 @@ mod tests {
         let big_endian = b"\0\0\0\x03foo\0\0\0\0\x01";
         let read = Reader::new(big_endian, true).values(b"ob");
         assert_eq!(read, Ok(vec![Value::Text(b'o', "foo".to_owned()), Value::Flag(true)]));
+        for (is_big_endian, number) in [(false, 0x0807_0605_0403_0201), (true, 0x0102_0304_0506_0708)] {
+            let read = Reader::new(&[1, 2, 3, 4, 5, 6, 7, 8], is_big_endian).values(b"t");
+            assert_eq!(read, Ok(vec![Value::Unsigned64(number)]));
+        }
         let list = b"\x02as\0\x0d\0\0\0\x01\0\0\0a\0\0\0\x00\0\0\0\0";
         let all = vec![Value::Text(b's', "a".to_owned()), Value::Text(b's', String::new())];
         assert_eq!(Reader::new(list, false).values(b"v"), Ok(vec![Value::Array(all)]));
