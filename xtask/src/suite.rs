@@ -127,7 +127,7 @@ fn run_tests(tier: Tier, args: &[&str], mut variables: Variables) -> Result<(), 
     fs::write(&skipped, "").map_err(|error| format!("could not write {}: {error}", skipped.display()))?;
     variables.push((SKIPPED_LOG, skipped.clone().into()));
     let (cargo_args, filters) = args.split_at(args.iter().position(|arg| *arg == "--").unwrap_or(args.len()));
-    let mut command = runner();
+    let mut command = runner(tier);
     if !cargo_args.iter().any(|arg| ["-p", "--package"].contains(arg)) {
         command.push("--workspace");
     }
@@ -142,13 +142,13 @@ fn run_tests(tier: Tier, args: &[&str], mut variables: Variables) -> Result<(), 
     result
 }
 
-fn runner() -> Vec<&'static str> {
+fn runner(tier: Tier) -> Vec<&'static str> {
     if !cargo::has_subcommand("nextest") {
         return vec!["test", "--no-fail-fast", "--config", BUILD_CONFIG];
     }
     let mut runner = vec!["nextest", "run", "--no-fail-fast", "--config", BUILD_CONFIG];
     if std::thread::available_parallelism().is_ok_and(|count| count.get() == 2) {
-        runner.extend(["--profile", "two-cpus"]);
+        runner.extend(["--profile", if tier == Tier::Full { "two-cpus-full" } else { "two-cpus" }]);
     }
     runner
 }

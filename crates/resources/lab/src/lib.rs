@@ -54,6 +54,7 @@ mod agent;
 mod cgroup;
 mod clock;
 mod command;
+mod cpu_time;
 mod daemon;
 mod distribution;
 mod error;
