@@ -4,13 +4,36 @@ use crate::observation::{Fact, StopCause};
 use crate::spans::{Span, build_spans};
 use crate::store::Store;
 use crate::{ms_after, to_ms};
-use model::{GroupName, NodeName, Timestamp};
+use model::desired::ClusterSpec;
+use model::{GroupName, NodeName, ResourceName, Timestamp};
+use std::collections::BTreeMap;
 
 /// A shorter overlap with a span is a rounding error: an outage can be reported twice, and its times are converted to
 /// the wall clock each time.
 const OVERLAP_MIN_MS: u64 = 5;
 
-/// A past time in which a required resource did not run.
+/// The latest reported outage of each resource, until it is inserted.
+#[derive(Debug, Default)]
+pub(crate) struct PendingOutages(BTreeMap<GroupName, BTreeMap<ResourceName, Downtime>>);
+
+impl PendingOutages {
+    pub(crate) fn add(&mut self, group: &GroupName, resource: &ResourceName, downtime: &Downtime) {
+        self.0.entry(group.clone()).or_default().insert(resource.clone(), downtime.clone());
+    }
+
+    /// Removes the outages of a group, and returns those of its required resources, oldest first. The group serves
+    /// without its optional resources.
+    pub(crate) fn take_required(&mut self, group: &GroupName, spec: &ClusterSpec) -> Vec<Downtime> {
+        let Some(mut reported) = self.0.remove(group) else { return Vec::new() };
+        let resources = spec.group(group).into_iter().flat_map(|group| &group.resources);
+        let required = resources.filter(|resource| !resource.policy.optional);
+        let mut outages: Vec<_> = required.filter_map(|resource| reported.remove(&resource.name)).collect();
+        outages.sort_by_key(|outage| outage.began);
+        outages
+    }
+}
+
+/// A past time in which a resource did not run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Downtime {
     pub(crate) began: Timestamp,

@@ -4,7 +4,7 @@
 //! current situation, and adds the observations that are missing. A restart or a change of leader therefore loses none.
 
 use crate::observation::{Fact, Instance, Loss, StopCause};
-use crate::past_outage::Downtime;
+use crate::past_outage::PendingOutages;
 use crate::periods::is_recorded_as_wanted;
 use crate::spans::{SLACK_MS, Span, build_spans};
 use crate::store::Store;
@@ -91,9 +91,9 @@ pub struct Recorder {
     recorded_losses: BTreeSet<(Instance, GroupName, bool)>,
     /// The failures of each group in the database at the previous call, and the number of failures so far.
     failures: BTreeMap<GroupName, (Vec<FailureRecord>, u64)>,
-    /// The latest past outage of each group that does not serve. Until a new daemon has adopted or started the group,
-    /// it is unknown how far the span of the previous daemon reaches.
-    deferred_outages: BTreeMap<GroupName, Downtime>,
+    /// The past outages of the groups that do not serve. Until a new daemon has adopted or started a group, it is
+    /// unknown how far the span of the previous daemon reaches.
+    pending_outages: PendingOutages,
     /// An observation will be due when more time has passed.
     is_waiting: bool,
 }
@@ -115,7 +115,11 @@ impl Recorder {
             if is_enabled {
                 let group = transition.group.clone();
                 record_transition(store, transition, here);
-                self.record_deferred_outage(store, &group, here.me);
+                if self.serving.contains_key(&group) {
+                    for downtime in self.pending_outages.take_required(&group, &here.state.spec) {
+                        downtime.insert(store, &group, here.me);
+                    }
+                }
             }
         }
         if !is_enabled {
@@ -174,15 +178,7 @@ impl Recorder {
             Change::Serving { generation, .. } => _ = self.serving.insert(group.clone(), (*generation, *at)),
             Change::Stopped { .. } => _ = self.serving.remove(group),
             Change::Failed { .. } => {}
-            Change::WasDown(downtime) => _ = self.deferred_outages.insert(group.clone(), downtime.clone()),
-        }
-    }
-
-    fn record_deferred_outage(&mut self, store: &mut Store, group: &GroupName, me: &NodeName) {
-        if self.serving.contains_key(group)
-            && let Some(downtime) = self.deferred_outages.remove(group)
-        {
-            downtime.insert(store, group, me);
+            Change::WasDown(resource, downtime) => self.pending_outages.add(group, resource, downtime),
         }
     }
 
@@ -297,7 +293,7 @@ fn record_transition(store: &mut Store, transition: Transition, here: &Situation
             let cause = if was_reachable { StopCause::LeaseExpiredWhileReachable } else { cause };
             Fact::Stopped { instance: own_instance(generation), cause, detail }
         }
-        Change::WasDown(_) => return,
+        Change::WasDown(..) => return,
         Change::Failed { .. } if has_recorded_failure(store, &group, here.me) => return,
         Change::Failed { start_ms, detail } => Fact::Failed { node: here.me.clone(), start_ms, detail },
     };
@@ -371,7 +367,9 @@ fn crash_fact(group: &GroupName, instance: Instance, here: &Situation<'_>) -> (T
         true => grace_end(here.state, group, &instance).unwrap_or(alive.plus(here.lease)),
         false => alive,
     };
-    (at.min(here.now), Fact::Stopped { instance, cause: StopCause::Crash, detail: String::new() })
+    // No deadline has stopped it yet, so it was already down when this daemon probed it.
+    let at = if at > here.now { crate::ms_before(here.now, to_ms(here.uptime)) } else { at };
+    (at, Fact::Stopped { instance, cause: StopCause::Crash, detail: String::new() })
 }
 
 fn describe_loss(

@@ -7,7 +7,7 @@ use crate::past_outage::Downtime;
 use crate::{ms_before, to_ms};
 use execution::runner::{Clock, Interruption, ServiceStatus};
 use model::stored::ClusterState;
-use model::{Generation, GroupName, Moment, Timestamp};
+use model::{Generation, GroupName, Moment, ResourceName, Timestamp};
 use resource_api::message::{PastOutage, RestartCause};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub(crate) enum Change {
         start_ms: Option<u64>,
         detail: String,
     },
-    WasDown(Downtime),
+    WasDown(ResourceName, Downtime),
 }
 
 /// The last known state of each local instance.
@@ -85,13 +85,9 @@ impl Tracker {
         }
     }
 
-    /// Processes an outage of a resource that has already ended. The group serves without its optional resources.
-    pub fn observe_past_outage(&mut self, now: Clock, state: &ClusterState, outage: &PastOutage) {
+    /// Processes an outage of a resource that has already ended.
+    pub fn observe_past_outage(&mut self, now: Clock, outage: &PastOutage) {
         let (group, name) = (&outage.id.group, &outage.id.resource);
-        let mut resources = state.spec.group(group).into_iter().flat_map(|spec| &spec.resources);
-        if !resources.any(|resource| resource.name == *name && !resource.policy.optional) {
-            return;
-        }
         let to_wall = |ns| ms_before(now.wall, to_ms(now.boot.since(Moment(Duration::from_nanos(ns)))));
         let downtime = Downtime {
             began: to_wall(outage.began_boot_ns),
@@ -102,7 +98,8 @@ impl Tracker {
             },
             detail: truncate_detail(&format!("{name}: {}", outage.text)),
         };
-        self.enqueue(Transition { group: group.clone(), at: now.wall, change: Change::WasDown(downtime) });
+        let change = Change::WasDown(name.clone(), downtime);
+        self.enqueue(Transition { group: group.clone(), at: now.wall, change });
     }
 
     /// Queues a new failure, unless it ends the service: the stop then has it as its cause.

@@ -20,8 +20,7 @@ pub(crate) fn track_instances(running: &LocalResources, runner: &Runner) {
 
 /// Passes an outage that a monitor has reported after its end to the tracker.
 pub(super) fn track_past_outage(running: &LocalResources, outage: &PastOutage) {
-    let Ok(state) = running.node.last_known_runtime_state() else { return };
-    running.service_log.tracker.lock().0.observe_past_outage(crate::running::now(), &state, outage);
+    running.service_log.tracker.lock().0.observe_past_outage(crate::running::now(), outage);
 }
 
 /// The changes that the outage history has yet to read from the runner.

@@ -9,6 +9,13 @@ pub(crate) fn history_of_web(node: Node<'_>) -> Option<History> {
     serde_json::from_str(&node.try_get("/v1/history?group=web")?).ok()
 }
 
+pub(crate) fn wait_until_online_in_history(node: Node<'_>) {
+    eventually("the group to be online in the history", || {
+        history_of_web(node)
+            .is_some_and(|it| it.groups[0].timeline.iter().any(|period| period.kind.is_online()))
+    });
+}
+
 /// Waits until an incident of `web` with this cause has ended, and returns the newest.
 pub(crate) fn wait_for_incident(node: Node<'_>, cause: IncidentCause) -> Incident {
     wait_for(&format!("{} to record the cause {cause}", node.name()), || {

@@ -5,7 +5,7 @@
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use crate::e2e::cluster_stop::read_log;
 use crate::e2e::failover::wait_until_group_on;
-use crate::e2e::history::history_of_web;
+use crate::e2e::history::{history_of_web, wait_until_online_in_history};
 use crate::e2e::maintenance_restart::start_unit;
 use crate::e2e::reconfiguration::{systemctl, wait_until_gated, with_systemd};
 use api::IncidentCause;
@@ -90,67 +90,105 @@ fn systemctl_restart_of_haproxy_is_no_failure_but_a_crash_is() {
     eventually("the failed restart to count as a failure", || failures(n3) > 1);
 }
 
-/// Runs `script`, which interrupts the unit `app`. Returns the times just before that and after the unit is back.
-fn interrupt_app(owner: Node<'_>, script: &str) -> (Timestamp, Timestamp) {
+/// A unit that takes 200 ms to start, and that systemd restarts.
+const RESTARTING_UNIT: &str = "[Unit]\nStartLimitIntervalSec=0\n[Service]\nExecStartPre=/bin/sleep 0.2\n\
+                               ExecStart=/bin/sleep infinity\nRestart=always\n";
+
+const WORKER_AND_OPTIONAL_EXPORTER: &str = r#"
+[[group.resource]]
+name = "worker"
+type = "systemd:worker"
+[[group.resource]]
+name = "exporter"
+type = "systemd:exporter"
+optional = true
+"#;
+
+/// A restart of a unit, as the history should show it.
+struct Restart {
+    /// From just before the command until after the unit is back.
+    window: (Timestamp, Timestamp),
+    cause: IncidentCause,
+    reason: String,
+}
+
+/// Runs `systemctl VERB UNIT`. Returns the times just before that and after the unit is back.
+fn interrupt_unit(owner: Node<'_>, verb: &str, unit: &str) -> (Timestamp, Timestamp) {
     let now = || Timestamp::from_unix_ms(owner.sh("date +%s%3N").trim().parse().unwrap());
-    let activation = || systemctl(owner, "show --value -p ActiveEnterTimestampMonotonic app");
+    let activation = || systemctl(owner, &format!("show --value -p ActiveEnterTimestampMonotonic {unit}"));
     let (previous, before) = (activation(), now());
-    owner.sh(script);
+    systemctl(owner, &format!("{verb} {unit}"));
     eventually("the unit to run again", || activation() != previous);
     (before, now())
+}
+
+fn crash_unit(owner: Node<'_>, unit: &str) -> Restart {
+    Restart {
+        window: interrupt_unit(owner, "kill --signal=KILL", unit),
+        cause: IncidentCause::Failure,
+        reason: format!("{unit}.service exited, and systemd restarted it"),
+    }
+}
+
+/// Asserts that the history has one incident for each of `restarts`, oldest first, and no other.
+#[track_caller]
+fn assert_incidents(node: Node<'_>, restarts: &[Restart]) {
+    let has_all = |history: &api::History| {
+        history.incidents.iter().filter(|incident| incident.end.is_some()).count() >= restarts.len()
+    };
+    let incidents =
+        wait_for("an incident for each restart", || history_of_web(node).filter(has_all)).incidents;
+    assert_eq!(incidents.len(), restarts.len(), "{incidents:?}");
+    for (incident, Restart { window: (before, after), cause, reason }) in incidents.iter().rev().zip(restarts)
+    {
+        assert_eq!(incident.cause, *cause, "{incident:?}");
+        assert!(incident.reason.contains(reason) && incident.duration_ms >= 195, "{incident:?}");
+        // The conversion to the wall clock rounds to milliseconds.
+        let start_ms = incident.start.parse::<Timestamp>().unwrap().unix_ms();
+        assert!(before.unix_ms() - 5 <= start_ms, "{incident:?}");
+        assert!(start_ms + incident.duration_ms <= after.unix_ms() + 5, "{incident:?}");
+    }
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn each_restart_by_systemd_is_one_incident_even_if_no_monitor_saw_it() {
-    const CRASH: &str = "systemctl kill --signal=KILL app";
     let Some(cluster) = with_systemd(test_name!()) else { return };
-    let unit = "[Unit]\nStartLimitIntervalSec=0\n[Service]\nExecStartPre=/bin/sleep 0.2\n\
-                ExecStart=/bin/sleep infinity\nRestart=always\n";
-    let [n1, _, n3] = start_cluster(&cluster, "app", unit, "");
+    for node in cluster.nodes().take(3) {
+        for unit in ["worker", "exporter"] {
+            node.write_file(&format!("{}/{unit}.service", Init::UNITS), RESTARTING_UNIT);
+        }
+    }
+    let [n1, _, n3] = start_cluster(&cluster, "app", RESTARTING_UNIT, WORKER_AND_OPTIONAL_EXPORTER);
     let signal_monitor = |signal: &str| {
         let daemon = systemctl(n3, "show --value -p MainPID steadfast");
         n3.sh(&format!("kill -{signal} $(pgrep -P {} -f ' monitor$')", daemon.trim()))
     };
-    let mut count = 0;
-    let mut assert_recorded = |(before, after): (Timestamp, Timestamp), cause, reason: &str| {
-        count += 1;
-        let has_all = |history: &api::History| {
-            history.incidents.iter().filter(|incident| incident.end.is_some()).count() >= count
-        };
-        let incidents = wait_for(reason, || history_of_web(n1).filter(has_all)).incidents;
-        let (newest, start) = (&incidents[0], incidents[0].start.parse::<Timestamp>().unwrap());
-        assert_eq!((incidents.len(), newest.cause), (count, cause), "{incidents:?}");
-        assert!(newest.reason.contains(reason) && newest.duration_ms >= 195, "{newest:?}");
-        // The conversion to the wall clock rounds to milliseconds.
-        let (earliest_ms, latest_ms) = (before.unix_ms() - 5, after.unix_ms() + 5);
-        assert!(
-            earliest_ms <= start.unix_ms() && start.unix_ms() + newest.duration_ms <= latest_ms,
-            "{newest:?}"
-        );
-    };
-    eventually("the group to be online in the history", || {
-        history_of_web(n1)
-            .is_some_and(|it| it.groups[0].timeline.iter().any(|period| period.kind.is_online()))
-    });
+    wait_until_online_in_history(n1);
 
+    let mut restarts = Vec::new();
     for signal in ["CONT", "KILL"] {
         signal_monitor("STOP");
-        let outage = interrupt_app(n3, CRASH);
+        restarts.push(crash_unit(n3, "app"));
         signal_monitor(signal);
-        assert_recorded(outage, IncidentCause::Failure, "app.service exited, and systemd restarted it");
+        assert_incidents(n1, &restarts);
     }
-    let outage = interrupt_app(n3, "systemctl restart app");
-    assert_recorded(outage, IncidentCause::Stopped, "app.service was restarted outside the cluster");
+    restarts.push(Restart {
+        window: interrupt_unit(n3, "restart", "app"),
+        cause: IncidentCause::Stopped,
+        reason: "app.service was restarted outside the cluster".to_owned(),
+    });
+    assert_incidents(n1, &restarts);
     assert_eq!(failures(n3), 0);
 
     n3.ok("maintenance on web");
     systemctl(n3, "stop steadfast");
-    let outage = interrupt_app(n3, CRASH);
+    crash_unit(n3, "exporter");
+    restarts.extend(["worker", "app"].map(|unit| crash_unit(n3, unit)));
     systemctl(n3, "start steadfast");
     n1.until("the node is back", |status| status.nodes[2].state == api::NodeState::Up);
     n1.ok("maintenance off web");
-    assert_recorded(outage, IncidentCause::Failure, "app.service exited, and systemd restarted it");
+    assert_incidents(n1, &restarts);
 }
 
 /// systemd would kill the daemon after 3 s, unless it extends the timeout.

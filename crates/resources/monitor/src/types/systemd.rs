@@ -10,8 +10,8 @@
 //!
 //! [`permission`] ensures that only the cluster can start a unit that it manages. `validate` reports a socket-activated
 //! unit but does not reject it: the socket has no effect on a node where the unit may not run. systemd itself restarts
-//! a unit with `Restart=`, but that still counts as a resource failure, and `activating (auto-restart)` counts as not
-//! running. A restart that was requested, as with `systemctl restart`, is not a failure.
+//! a unit with `Restart=`. That is a resource failure if the monitor sees it, because `activating (auto-restart)` counts
+//! as not running. A restart that was requested, as with `systemctl restart`, is not a failure.
 //!
 //! Processes that a unit is configured to leave behind (`KillMode=process`) are not killed.
 
