@@ -47,12 +47,20 @@ pub fn describe_unmanaged_deferral(group: &GroupSpec) -> Option<String> {
     (!names.is_empty()).then(|| format!("deferred while the unmanaged resource {} runs", names.join(" or ")))
 }
 
-/// Appends the remedy to the reason why a group is not online, if maintenance mode prevents its recovery.
+/// Appends the remedy to the reason why a group is not online, if maintenance mode or `unmanaged` can prevent its recovery.
 pub fn with_maintenance_remedy(state: &ClusterState, group: &GroupSpec, reason: &str) -> String {
     match Maintenance::of_group(state, group) {
         Some(setting) => {
             format!("{reason}; the cluster recovers it after {}", setting.describe_end(&group.name))
         }
-        None => reason.to_owned(),
+        None => match group.resources.iter().find(|resource| resource.policy.unmanaged) {
+            Some(resource) => format!(
+                "{reason}; the cluster does not start the unmanaged resource `{}`, and recovers \
+                 nothing while it runs; to change that, set {}",
+                resource.name,
+                Maintenance::Unmanaged.describe_end(&group.name)
+            ),
+            None => reason.to_owned(),
+        },
     }
 }

@@ -85,6 +85,7 @@ pub use enforcement::MonitorState;
 pub use enforcement_log::{Enforcement, Enforcer};
 pub use gates::Target;
 pub use local_migration::MIGRATION_TARGET_ARGUMENT;
+pub use notes::{Intent, StartNote};
 pub use orders::OrderError;
 pub use service::{Interruption, ServiceStatus};
 pub use virtual_ips::VirtualIpState;

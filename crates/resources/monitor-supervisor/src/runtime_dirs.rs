@@ -2,11 +2,16 @@
 
 use process::Cgroup;
 use resource_api::message::MonitorEnvironment;
+use std::ffi::OsString;
 use std::fs::DirBuilder;
 use std::io;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+
+/// The file in the runtime directory that contains the path of the cgroup.
+const CGROUP_FILE: &str = "cgroup";
 
 /// The directory and the cgroups in which the monitors of a node run. They survive a daemon restart, so that a monitor
 /// finds what its predecessor started. They are new after a reboot, when none of that is running.
@@ -45,19 +50,48 @@ impl RuntimeDirs {
 
     fn cgroup(&self) -> Option<&Path> {
         let made = self.cgroup.get_or_init(|| {
-            // No controller is enabled below it, so the daemon may stay in its own cgroup.
-            let made = Cgroup::open_or_create(&Cgroup::writable_base()?, self.cgroup_name.as_deref()?);
-            let made = made.inspect_err(|error| {
-                tracing::warn!(%error, "could not create a cgroup; resources run without cgroups");
-            });
-            Some(made.ok()?.path().to_owned())
+            let name = self.cgroup_name.as_deref()?;
+            self.find_inherited_cgroup().or_else(|| self.create_cgroup(name))
         });
         made.as_deref()
     }
 
+    /// The cgroup of the previous daemon, if resources still run in it. That daemon may have been started from another
+    /// shell or unit. The lease gates of its resources belong to their cgroups, and would close unless they are renewed.
+    fn find_inherited_cgroup(&self) -> Option<PathBuf> {
+        // Other users have no gates, and may be unable to move a process there.
+        if !rustix::process::geteuid().is_root() {
+            return None;
+        }
+        let recorded = optional_fs::read_bytes(self.run_dir.join(CGROUP_FILE)).inspect_err(|error| {
+            tracing::warn!(%error, "could not read the cgroup of the previous daemon");
+        });
+        let dir = PathBuf::from(OsString::from_vec(recorded.ok()??));
+        let is_unused = matches!(Cgroup::open(&dir.join("resources"))?.is_empty(), Ok(true));
+        (!is_unused).then_some(dir)
+    }
+
+    /// Creates the cgroup below that of this process, and records it for the next daemon.
+    fn create_cgroup(&self, name: &str) -> Option<PathBuf> {
+        // No controller is enabled below it, so the daemon may stay in its own cgroup.
+        let made = Cgroup::open_or_create(&Cgroup::writable_base()?, name).inspect_err(|error| {
+            tracing::warn!(%error, "could not create a cgroup; resources run without cgroups");
+        });
+        let dir = made.ok()?.path().to_owned();
+        let record = |()| std::fs::write(self.run_dir.join(CGROUP_FILE), dir.as_os_str().as_bytes());
+        if let Err(error) = self.create_run_dir().and_then(record) {
+            tracing::warn!(%error, "could not record the cgroup for the next daemon");
+        }
+        Some(dir)
+    }
+
+    fn create_run_dir(&self) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.run_dir)
+    }
+
     /// Creates the directory and any missing cgroups, and returns their paths in the form that a monitor receives.
     pub(super) fn create(&self) -> io::Result<MonitorEnvironment> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.run_dir)?;
+        self.create_run_dir()?;
         let cgroup = self.resources_cgroup();
         Ok(MonitorEnvironment { node: self.node.clone(), run_dir: self.run_dir.clone(), cgroup })
     }
@@ -74,6 +108,8 @@ impl RuntimeDirs {
 
     fn child_cgroup(&self, name: &str) -> Option<PathBuf> {
         let dir = self.cgroup()?;
+        // systemd removes an inherited cgroup together with its unit. If this fails, so does the next step.
+        let _ = std::fs::create_dir_all(dir);
         Some(Cgroup::open_or_create(dir, name).ok()?.path().to_owned())
     }
 

@@ -67,7 +67,8 @@ pub static RESOURCE: Table<ResourceSpec, ResourcePolicy> = Table {
         Key::new("unmanaged", FLAG, "If true, the resource is monitored but never started or stopped.")
             .details(
                 "While it runs, the cluster takes no action on its group: **no resource is restarted, even after a \
-                 failure,** and the group moves only if its node is lost. Otherwise the group runs without it.",
+                 failure,** and the group moves only if its node is lost. Otherwise the group runs without it. \
+                 A daemon that [shuts down](maintenance.md#stopping-the-daemon) does stop it.",
             )
             .defaults_to("`false`")
             .bind(field!(policy.unmanaged)),

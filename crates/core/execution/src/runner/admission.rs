@@ -22,6 +22,8 @@ pub(super) enum Provenance {
     New,
     /// Another group had it, so clients miss it until it has started here.
     OtherGroup,
+    /// A new daemon has found the group running without it. It may have run before, so clients may miss it.
+    Unknown,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -108,6 +110,10 @@ impl Admission {
     /// Whether clients have never had the resource, and so do not miss it.
     pub(super) fn is_new_to_clients(&self) -> bool {
         matches!(self.0, Stage::Added(Provenance::New, _))
+    }
+
+    pub(super) fn is_from_other_group(&self) -> bool {
+        matches!(self.0, Stage::Added(Provenance::OtherGroup, _))
     }
 
     pub(super) fn has_failed(&self) -> bool {

@@ -5,7 +5,7 @@
 //! ones. Lease renewals and gates never wait. To the runner, a deferred stop is a slow one: the group keeps its ownership
 //! until the stop has finished.
 
-use super::{Effect, Runner};
+use super::{Effect, Intent, Runner};
 use model::GroupName;
 use resource_api::Verb;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ impl Backlog {
         }
         let mut admitted = Vec::new();
         for (index, effect) in effects.into_iter().enumerate() {
-            match (monitored_group(&effect), &effect) {
+            match (ordered_group(&effect), &effect) {
                 (_, Effect::CancelCall(call)) if self.calls.remove(call) => {}
                 (Some(group), _) if index >= IMMEDIATE_EFFECTS && may_wait(&effect) => {
                     self.calls.extend(call_id(&effect));
@@ -69,13 +69,15 @@ impl Backlog {
 
 /// The stops after a lease has expired never wait, because a watchdog may reset the node until they have finished.
 fn may_wait(effect: &Effect, runner: &Runner) -> bool {
+    let is_removed = |group| runner.groups.get(group).is_some_and(|local| local.spec.is_none());
     match effect {
         Effect::RegisterResource(_)
         | Effect::UnregisterResource(_)
         | Effect::Call { verb: Verb::Probe, .. } => true,
         Effect::SetHealthChecks(id, false) | Effect::Call { id, verb: Verb::Offline, .. } => {
-            runner.groups.get(&id.group).is_some_and(|local| local.spec.is_none())
+            is_removed(&id.group)
         }
+        Effect::SaveStartNote(id, note) => note.intent == Intent::Stop && is_removed(&id.group),
         _ => false,
     }
 }
@@ -87,13 +89,15 @@ fn call_id(effect: &Effect) -> Option<u64> {
     }
 }
 
-/// The group whose resources the monitors must know for this effect.
-fn monitored_group(effect: &Effect) -> Option<&GroupName> {
+/// The group whose deferred effects must precede this effect.
+fn ordered_group(effect: &Effect) -> Option<&GroupName> {
     match effect {
         Effect::RegisterResource(instance) => Some(&instance.id.group),
-        Effect::UnregisterResource(id) | Effect::SetHealthChecks(id, _) | Effect::Call { id, .. } => {
-            Some(&id.group)
-        }
+        Effect::UnregisterResource(id)
+        | Effect::SaveStartNote(id, _)
+        | Effect::DeleteStartNote(id)
+        | Effect::SetHealthChecks(id, _)
+        | Effect::Call { id, .. } => Some(&id.group),
         Effect::OpenGate { ownership, .. } => Some(&ownership.group),
         Effect::UpdateStopOrder { group, .. } => Some(group),
         _ => None,

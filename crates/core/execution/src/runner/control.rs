@@ -10,6 +10,7 @@ use super::lifecycle::{RunHistory, Transition};
 use super::local_group::LocalGroup;
 use super::local_migration::{LocalMigration, PREPARE_TIMEOUT};
 use super::local_resource::{LocalResource, resource_id};
+use super::notes::Intent;
 use super::observations::ObservedRun;
 use super::outcomes::{outcome_text, status_text};
 use super::role_recovery::Recovery;
@@ -93,15 +94,22 @@ impl<'r> ResourceControl<'r> {
 
     /// Saves the start note of a resource that is about to be started or was found running.
     pub(super) fn save_start_note(&mut self) {
-        self.resource_mut().has_start_note = true;
-        self.outbox.push(Effect::SaveStartNote(self.id(), self.resource().spec.clone().into()));
+        if self.resource().intent != Some(Intent::Restart) {
+            self.save_intent(Intent::Run);
+        }
+    }
+
+    pub(super) fn save_intent(&mut self, intent: Intent) {
+        if let Some(resource) = self.local.resources.get_mut(self.name) {
+            resource.save_start_note(&self.local.name, intent, self.outbox);
+        }
     }
 
     /// Deletes the start note of a resource that is confirmed stopped.
     pub(super) fn delete_start_note(&mut self) {
         let resource = self.resource_mut();
         resource.run = ObservedRun::default();
-        if std::mem::take(&mut resource.has_start_note) {
+        if resource.intent.take().is_some() {
             self.outbox.push(Effect::DeleteStartNote(self.id()));
         }
     }
@@ -127,8 +135,19 @@ impl<'r> ResourceControl<'r> {
         call
     }
 
+    /// Records that a start has returned, with any result.
+    pub(super) fn finish_start(&mut self) {
+        if self.resource().intent == Some(Intent::Start) {
+            self.save_intent(Intent::Run);
+        }
+    }
+
     fn begin_run(&mut self, call: u64) {
-        self.save_start_note();
+        if self.resource().spec.kind.is_agent() && self.resource().state() == State::Starting {
+            self.save_intent(Intent::Start);
+        } else {
+            self.save_start_note();
+        }
         let has_listeners = self.facts.listening_services.contains(&self.id());
         let resource = self.resource_mut();
         resource.run = ObservedRun::from_start(call, has_listeners);
@@ -208,18 +227,42 @@ impl<'r> ResourceControl<'r> {
         }
         self.cancel_call();
         self.transition(Transition::Stop);
+        // All groups close at once when the lease expires, and thousands of writes would delay their stops.
+        if self.resource().has_start_note() && !self.is_stop_urgent() {
+            self.save_intent(Intent::Stop);
+        }
         self.set_health_checks(false);
         self.send_call(Verb::Offline, state == State::Failed && self.is_recovered_as_replica());
         true
     }
 
-    /// Repeats the stop of an agent that was killed, for example together with its monitor, and terminates any other
-    /// resource. A termination only kills an agent's processes, so it would leave its address or mount behind.
+    /// Whether the group closes for another reason than its removal, so that its lease may have expired.
+    fn is_stop_urgent(&self) -> bool {
+        self.local.phase().is_closing() && self.local.spec.is_some()
+    }
+
+    /// Continues the stop that a previous incarnation has begun, if a probe has found remains of the resource.
+    pub(super) fn resume_stop(&mut self) {
+        let resource = self.resource();
+        // The leader demotes a failed instance first, because its role is unknown.
+        let has_failed = resource.state() == State::Failed && !self.local.has_primaries();
+        if resource.has_unfinished_stop() && (resource.state().is_serving() || has_failed) {
+            self.resource_mut().history.record_interruption("the previous daemon had begun to stop it");
+            self.stop();
+        }
+    }
+
+    /// Repeats a stop that was killed, for example together with its monitor, and otherwise terminates the resource. A
+    /// termination would keep a service from flushing its data, and leave the address or mount of an agent behind. A
+    /// plug-in has probably caused the crash itself.
     pub(super) fn continue_failed_stop(&mut self, outcome: &Outcome) {
+        let is_urgent = self.is_stop_urgent();
         let resource = self.resource_mut();
         let was_killed = outcome.verdict == CallVerdict::Failed { failure: Failure::Crashed };
-        let is_repeated =
-            was_killed && resource.spec.kind.is_agent() && resource.lifecycle.take_stop_repetition();
+        let kind = &resource.spec.kind;
+        let is_plugin = !kind.is_agent() && kind.built_in().is_none() && kind.unit().is_none();
+        let may_repeat = kind.is_agent() || (!is_plugin && !is_urgent);
+        let is_repeated = was_killed && may_repeat && resource.lifecycle.take_stop_repetition();
         self.call(if is_repeated { Verb::Offline } else { Verb::Terminate });
     }
 
@@ -234,13 +277,14 @@ impl<'r> ResourceControl<'r> {
         }
         resource.admission.apply(AdmissionEvent::JoinedGroup);
         resource.history.record_run();
+        resource.request_due_restart();
         // Keep the status text from the resource type, such as whether the disk is reserved.
         resource.text = status_text(outcome);
         resource.needs_start_probe = false;
         resource.is_unresponsive = false;
         resource.clear_obstacle();
         self.set_health_checks(true);
-        if !self.resource().has_start_note {
+        if !self.resource().has_start_note() {
             self.save_start_note();
         }
     }

@@ -1,6 +1,6 @@
 //! The dependencies between the resources of a group: the order of their stops, and what a check of one may need.
 
-use super::local_resource::LocalResource;
+use super::local_resource::{LocalResource, PendingChange};
 use super::resource_map::ResourceMap;
 use model::ResourceName;
 use model::desired::{GroupSpec, ResourceSpec};
@@ -47,6 +47,18 @@ pub(super) fn next_to_stop(resources: &ResourceMap) -> Vec<ResourceName> {
             .all(|other| all_running_dependents(resources, other).contains(name))
     };
     candidates().filter(is_needed_only_by_its_cycle).cloned().collect()
+}
+
+/// A resource that was removed from the configuration, and must stop before `name`. The members of a cycle do not wait for
+/// each other.
+pub(super) fn find_removed_dependent<'r>(
+    resources: &'r ResourceMap,
+    name: &'r ResourceName,
+) -> Option<&'r ResourceName> {
+    running_dependents(resources, name).find(|other| {
+        let is_removed = resources.get(other).is_some_and(|it| it.pending_change == PendingChange::Removal);
+        is_removed && !all_running_dependents(resources, other).contains(name)
+    })
 }
 
 /// The resources that directly depend on `name`, and delay its stop.

@@ -2,9 +2,8 @@
 
 #[cfg(doc)]
 use super::Runner;
-use super::{Enforcer, Target};
+use super::{Enforcer, StartNote, Target};
 use lease::GroupGeneration;
-use model::desired::ResourceSpec;
 use model::stored::Command;
 use model::{GroupName, Moment, ResourceName};
 use resource_api::{Instance, ResourceId, Verb};
@@ -21,7 +20,7 @@ pub enum Effect {
     UnregisterResource(ResourceId),
     /// Save a start note: the resource may run with this configuration from now on. Write it before executing any later
     /// effect, to storage that a reboot clears. The next incarnation loads it with [`Runner::load_start_notes`].
-    SaveStartNote(ResourceId, Box<ResourceSpec>),
+    SaveStartNote(ResourceId, Box<StartNote>),
     /// Delete the start note, because the resource is confirmed stopped.
     DeleteStartNote(ResourceId),
     /// Report that a resource's address was assigned to this node externally, although it does not own the group.

@@ -46,7 +46,7 @@ impl<'r> Holders<'r> {
     pub(super) fn gate_targets_of(self, local: &'r LocalGroup) -> Vec<Target> {
         let group = &local.name;
         let is_own = |resource: &'r LocalResource| {
-            resource.has_start_note
+            resource.has_start_note()
                 || self.former_holders(group, &resource.spec).all(|(other, _)| other == group)
         };
         list_gates(local).filter(|(resource, _)| is_own(resource)).map(|(_, target)| target).collect()
@@ -62,7 +62,7 @@ impl<'r> Holders<'r> {
         let own = self.installed_gates(group);
         let is_used = |gate: &Target| {
             let open = self.groups.all().filter(|local| !local.phase().is_closed());
-            open.flat_map(list_gates).any(|(resource, target)| resource.has_start_note && target == *gate)
+            open.flat_map(list_gates).any(|(resource, target)| resource.has_start_note() && target == *gate)
         };
         gates.retain(|gate| !own.contains(gate) && !is_used(gate));
         gates

@@ -228,6 +228,7 @@ fn needs_polling(local: &LocalGroup) -> bool {
             || resource.obstacle.is_present()
             || resource.admission.is_newcomer()
             || has_periodic_check(&resource.spec)
+            || resource.has_unfinished_stop()
             || (resource.state().is_serving() && local.phase().is_closed())
     })
 }

@@ -179,7 +179,7 @@ fn check_resource(phase: Phase, resource: &LocalResource) -> Result<(), &'static
     if is_starting && matches!(phase, Phase::Closed | Phase::Opening(_)) {
         return Err("is started before its group is open");
     }
-    if is_starting && !resource.has_start_note {
+    if is_starting && !resource.has_start_note() {
         return Err("is started without a start note");
     }
     if resource.state() == State::Stopping

@@ -210,11 +210,11 @@ impl LocalGroup {
 
 /// How a resource is admitted when its group is found running.
 fn adoption_event(resource: &LocalResource) -> AdmissionEvent {
-    if resource.state().is_serving() {
+    if resource.state().is_serving() || resource.has_unfinished_stop() {
         AdmissionEvent::JoinedGroup
-    } else if resource.has_start_note {
+    } else if resource.has_start_note() {
         AdmissionEvent::StoppedInRunningGroup
     } else {
-        AdmissionEvent::Added(Provenance::New)
+        AdmissionEvent::Added(Provenance::Unknown)
     }
 }

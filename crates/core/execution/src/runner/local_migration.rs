@@ -175,7 +175,7 @@ impl LocalMigration {
     pub(super) fn may_still_receive(&self, local: &LocalGroup) -> bool {
         self.is_target()
             && !self.has_transfer_ended
-            && local.resources.get(self.resource_name()).is_some_and(|resource| resource.has_start_note)
+            && local.resources.get(self.resource_name()).is_some_and(|resource| resource.has_start_note())
     }
 
     /// The arguments that name the two nodes, for the calls that begin and carry out the transfer.

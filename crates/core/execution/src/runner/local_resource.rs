@@ -3,6 +3,7 @@
 use super::admission::Admission;
 use super::effects::{Effect, Outbox};
 use super::lifecycle::{ResourceLifecycle, RunHistory, Transition};
+use super::notes::{Intent, StartNote};
 use super::observations::ObservedRun;
 use super::obstacles::{ObstacleWatch, PendingFailure};
 use super::role_recovery::Recovery;
@@ -50,8 +51,8 @@ pub(super) struct LocalResource {
     pub(super) needs_reprobe: bool,
     /// The parameters are new on this node or were rejected, so the resource is probed before it is started.
     pub(super) needs_start_probe: bool,
-    /// The resource was started or found running since boot, and has not been confirmed stopped since.
-    pub(super) has_start_note: bool,
+    /// As in the start note; `None` without one.
+    pub(super) intent: Option<Intent>,
     /// The resource had a gate while it was running. That gate is renewed until the resource stops, even if the
     /// configuration no longer requires one, because it would otherwise close.
     pub(super) keeps_gate: bool,
@@ -85,7 +86,7 @@ impl LocalResource {
             call: None,
             needs_reprobe: false,
             needs_start_probe: false,
-            has_start_note: false,
+            intent: None,
             keeps_gate: false,
             is_unresponsive: false,
             needs_dirsync: false,
@@ -103,6 +104,30 @@ impl LocalResource {
         self.lifecycle.state()
     }
 
+    /// Whether the resource was started or found running since boot, and has not been confirmed stopped since.
+    pub(super) fn has_start_note(&self) -> bool {
+        self.intent.is_some()
+    }
+
+    /// Whether this or a previous incarnation has begun a stop that has not finished.
+    pub(super) fn has_unfinished_stop(&self) -> bool {
+        self.intent == Some(Intent::Stop) && self.state() != State::StopFailed
+    }
+
+    /// Reports the running resource as changed if its intent requires a restart.
+    pub(super) fn request_due_restart(&mut self) {
+        if let Some(reason) = self.intent.and_then(Intent::restart_reason) {
+            self.lifecycle.apply(Transition::Outdate);
+            self.history.record_interruption(reason);
+        }
+    }
+
+    pub(super) fn save_start_note(&mut self, group: &GroupName, intent: Intent, outbox: &mut Outbox) {
+        self.intent = Some(intent);
+        let note = StartNote { spec: self.spec.clone(), intent };
+        outbox.push(Effect::SaveStartNote(resource_id(group, &self.spec.name), note.into()));
+    }
+
     /// The operation of the monitor call in progress.
     pub(super) fn verb(&self) -> Option<Verb> {
         self.call.map(|(_, verb)| verb)
@@ -117,7 +142,7 @@ impl LocalResource {
     /// only for the server, and misses an address or a mount that remains after an interrupted start or a crash.
     pub(super) fn may_have_remnants(&self) -> bool {
         let kind = &self.spec.kind;
-        self.has_start_note && kind.built_in().is_none() && kind.unit().is_none()
+        self.has_start_note() && kind.built_in().is_none() && kind.unit().is_none()
     }
 
     pub(super) fn has_gate(&self) -> bool {
@@ -156,7 +181,7 @@ impl LocalResource {
     pub(super) fn apply_pending_change(&mut self, group: &GroupName, outbox: &mut Outbox) -> bool {
         let Some(next) = self.pending_change.replacement() else { return false };
         let state = self.state();
-        let is_unstarted = state == State::Unknown && !self.has_start_note;
+        let is_unstarted = state == State::Unknown && !self.has_start_note();
         if !next.runs_like(&self.spec) && state != State::Offline && !is_unstarted {
             if state == State::Online {
                 self.lifecycle.apply(Transition::Outdate);
@@ -168,11 +193,14 @@ impl LocalResource {
         self.spec = next.clone();
         self.pending_change = PendingChange::None;
         self.keeps_gate |= was_gated && state != State::Offline;
-        if self.has_start_note && !was_gated && is_gated(&self.spec) {
+        if let Some(intent) = self.intent
+            && !was_gated
+            && is_gated(&self.spec)
+        {
             // The next incarnation must renew this gate, even if the configuration has dropped it by then.
-            outbox.push(Effect::SaveStartNote(resource_id(group, &self.spec.name), self.spec.clone().into()));
+            self.save_start_note(group, intent, outbox);
         }
-        if state == State::Changed {
+        if state == State::Changed && self.intent.and_then(Intent::restart_reason).is_none() {
             self.lifecycle.apply(Transition::Update);
         }
         let after = self.to_instance(group);

@@ -3,6 +3,8 @@
 //! A resource is probed and stopped with the parameters of its start, even if the configuration has changed and the
 //! daemon has restarted since. With the new parameters, a probe might miss the running resource, and another node would
 //! start it too. So each start has a note until the resource is confirmed stopped.
+//!
+//! The note also has the [`Intent`], which no probe can find out: a program that flushes its data after SIGTERM still runs.
 
 use super::local_resource::{LocalResource, PendingChange};
 use super::observations::ObservedRun;
@@ -12,19 +14,58 @@ use model::GroupName;
 use model::desired::ResourceSpec;
 use planner::State;
 use resource_api::ResourceId;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The record of a resource that may be running, for the next incarnation of the daemon.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StartNote {
+    /// The configuration with which the resource runs.
+    pub spec: ResourceSpec,
+    pub intent: Intent,
+}
+
+/// The intended next state of a started resource.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Intent {
+    /// The `start` of its agent has not returned. The next monitor kills that action, so the service may be incomplete.
+    Start,
+    /// It keeps running.
+    #[default]
+    Run,
+    /// An administrator has requested a restart, whose stop has not begun.
+    Restart,
+    /// Its stop has begun.
+    Stop,
+}
+
+impl Intent {
+    pub fn is_run(&self) -> bool {
+        *self == Self::Run
+    }
+
+    /// The reason why a resource that is found running needs a restart.
+    pub(super) fn restart_reason(self) -> Option<&'static str> {
+        match self {
+            Self::Start => Some("the previous daemon had not finished its start"),
+            Self::Restart => Some("an administrator requested the restart"),
+            Self::Run | Self::Stop => None,
+        }
+    }
+}
 
 /// The notes that previous incarnations of the daemon have saved since boot.
 #[derive(Debug, Default)]
 pub(super) struct InheritedNotes {
     /// The notes for which no local resource has been created yet.
-    unmatched: BTreeMap<ResourceId, ResourceSpec>,
+    unmatched: BTreeMap<ResourceId, StartNote>,
     /// The groups of all notes.
     groups: BTreeSet<GroupName>,
 }
 
 impl InheritedNotes {
-    pub(super) fn new(notes: BTreeMap<ResourceId, ResourceSpec>) -> Self {
+    pub(super) fn new(notes: BTreeMap<ResourceId, StartNote>) -> Self {
         Self { groups: notes.keys().map(|id| id.group.clone()).collect(), unmatched: notes }
     }
 
@@ -33,7 +74,7 @@ impl InheritedNotes {
     }
 
     pub(super) fn unmatched(&self) -> impl Iterator<Item = (&ResourceId, &ResourceSpec)> {
-        self.unmatched.iter()
+        self.unmatched.iter().map(|(id, note)| (id, &note.spec))
     }
 
     /// Creates the state of a configured resource. If its start note has other parameters, the noted ones stay in
@@ -41,9 +82,11 @@ impl InheritedNotes {
     pub(super) fn create_resource(&mut self, id: &ResourceId, spec: &ResourceSpec) -> LocalResource {
         match self.unmatched.remove(id) {
             None => LocalResource::new(spec.clone()),
-            Some(noted) if noted.runs_like(spec) => {
-                LocalResource { keeps_gate: is_gated(&noted), ..inherit(spec.clone(), PendingChange::None) }
-            }
+            Some(noted) if noted.spec.runs_like(spec) => LocalResource {
+                keeps_gate: is_gated(&noted.spec),
+                spec: spec.clone(),
+                ..inherit(noted, PendingChange::None)
+            },
             Some(noted) => inherit(noted, PendingChange::Replacement(spec.clone().into())),
         }
     }
@@ -51,7 +94,7 @@ impl InheritedNotes {
     /// Creates the state of the resources that have a note but are not configured.
     pub(super) fn take_orphans(&mut self) -> Vec<(ResourceId, LocalResource)> {
         let orphans = std::mem::take(&mut self.unmatched).into_iter();
-        orphans.map(|(id, spec)| (id, inherit(spec, PendingChange::Removal))).collect()
+        orphans.map(|(id, note)| (id, inherit(note, PendingChange::Removal))).collect()
     }
 
     /// Adds the resources that have a start note but are not configured to a report. Until they are probed, they may be
@@ -66,8 +109,11 @@ impl InheritedNotes {
     }
 }
 
-/// A resource that a previous incarnation has started with `spec`.
-fn inherit(spec: ResourceSpec, pending_change: PendingChange) -> LocalResource {
+/// A resource that a previous incarnation has started.
+fn inherit(note: StartNote, pending_change: PendingChange) -> LocalResource {
     let run = ObservedRun::from_previous_daemon();
-    LocalResource { has_start_note: true, run, pending_change, ..LocalResource::new(spec) }
+    LocalResource { intent: Some(note.intent), run, pending_change, ..LocalResource::new(note.spec) }
 }
+
+#[cfg(test)]
+crate::golden::formats!("runner-notes": Intent);

@@ -5,6 +5,7 @@ use super::enforcement_log::EnforcementLog;
 use super::gates::{Holders, addresses_up, is_open_without_gates};
 use super::lifecycle::{Phase, Transition, describe_state};
 use super::local_group::LocalGroup;
+use super::local_resource::LocalResource;
 use super::records::Records;
 use super::{Clock, Effect, Notice, OrderError, Runner};
 use crate::arbitrated::ArbitrationReport;
@@ -469,8 +470,14 @@ impl Runner {
     }
 }
 
+/// A stop that has not finished counts too: without a lease, the previous monitor would kill the resource before its stop
+/// timeout. The ownership cannot have been released, because start notes are deleted first.
 fn is_found_running(local: &LocalGroup, records: &Records) -> bool {
-    local.phase().is_closed() && local.has_serving_resource() && !awaits_role(local, records)
+    let is_stopping = || local.resources.values().any(LocalResource::has_unfinished_stop);
+    let may_be_former_primary = || records.must_be_replica(&local.name);
+    local.phase().is_closed()
+        && (local.has_serving_resource() || (is_stopping() && !may_be_former_primary()))
+        && !awaits_role(local, records)
 }
 
 /// Whether a closed group must be a replica, and has a resource that has not been probed yet.

@@ -1,10 +1,11 @@
 //! Executes the orders of the leader, and the requests of an administrator, for the groups on this node.
 
 use super::control::ResourceControl;
+use super::dependencies::find_removed_dependent;
 use super::gates::addresses_up;
 use super::lifecycle::{Transition, describe_state};
 use super::local_group::LocalGroup;
-use super::{Clock, Effect, Runner};
+use super::{Clock, Effect, Intent, Runner};
 use crate::order::Order;
 use lease::GroupGeneration;
 use model::{Generation, GroupName, ResourceName};
@@ -73,13 +74,7 @@ impl Runner {
                 return Err(OrderError::InvalidState(why));
             }
             (Action::Start, Some(name)) => self.start(clock, &ownership, name)?,
-            (Action::Stop, Some(name)) => {
-                self.require_control(&order.group, name)?
-                    .resource_mut()
-                    .history
-                    .record_interruption(&order.reason);
-                self.stop(&order.group, name);
-            }
+            (Action::Stop, Some(name)) => self.stop_on_order(&order.group, name, &order.reason)?,
             (Action::Promote, _) => self.change_role(&order.group, Verb::Promote)?,
             (Action::Demote, _) => self.demote(&order.group, order.stays_primary)?,
             (Action::Release, _) => self.release_if_stopped(&ownership)?,
@@ -103,8 +98,8 @@ impl Runner {
     /// Requests a restart of a resource on this node. It is reported as changed, so the leader stops and starts it.
     pub fn restart(&mut self, id: &ResourceId) -> Result<(), OrderError> {
         let mut control = self.require_running(id)?;
-        control.transition(Transition::Outdate);
-        control.resource_mut().history.record_interruption("an administrator requested the restart");
+        control.save_intent(Intent::Restart);
+        control.resource_mut().request_due_restart();
         self.groups.mark_changed(&id.group);
         Ok(())
     }
@@ -183,6 +178,26 @@ impl Runner {
             let targets = self.holders().gate_targets(&group);
             self.outbox.push(Effect::ExtendDeadline { group, targets, addresses_up, until });
         }
+    }
+
+    /// The plan lacks the dependencies of removed resources, so this node enforces them. The leader repeats the order.
+    fn stop_on_order(
+        &mut self,
+        group: &GroupName,
+        name: &ResourceName,
+        reason: &str,
+    ) -> Result<(), OrderError> {
+        // A stray copy beside the real owner must stop at once.
+        let is_owned = self.ownerships.is_held(group);
+        let mut control = self.require_control(group, name)?;
+        if is_owned && let Some(dependent) = find_removed_dependent(&control.local.resources, name) {
+            return Err(OrderError::InvalidState(format!(
+                "{group}/{dependent} must stop before {group}/{name}"
+            )));
+        }
+        control.resource_mut().history.record_interruption(reason);
+        self.stop(group, name);
+        Ok(())
     }
 
     /// Does nothing if the resource is unknown.

@@ -9,7 +9,7 @@ use super::lifecycle::Transition;
 use super::local_group::{LocalGroup, SharedGroupSpec};
 use super::local_resource::{LocalResource, PendingChange, resource_id};
 use super::mount_options::needs_dirsync;
-use super::notes::InheritedNotes;
+use super::notes::{InheritedNotes, StartNote};
 use super::{Effect, Runner, Target};
 use model::GroupName;
 use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
@@ -19,8 +19,8 @@ use std::sync::Arc;
 
 impl Runner {
     /// Loads the notes that previous incarnations saved since boot. Call it before any [`Runner::apply_revision`].
-    pub fn load_start_notes(&mut self, notes: BTreeMap<ResourceId, ResourceSpec>) {
-        notes.iter().for_each(|(id, spec)| self.groups.index_resource(&id.group, &spec.kind));
+    pub fn load_start_notes(&mut self, notes: BTreeMap<ResourceId, StartNote>) {
+        notes.iter().for_each(|(id, note)| self.groups.index_resource(&id.group, &note.spec.kind));
         self.notes = InheritedNotes::new(notes);
     }
 

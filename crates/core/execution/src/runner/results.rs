@@ -55,6 +55,9 @@ impl Runner {
         let next_report = self.groups.report_number() + 1;
         let Some(mut control) = self.control(&id.group, &id.resource) else { return };
         let state = control.resource().state();
+        if verb == Verb::Online {
+            control.finish_start();
+        }
         match verb {
             Verb::Demote | Verb::Offline if control.resource().recovery == Recovery::InProgress => {
                 self.continue_recovery(clock, id, verb, outcome);
@@ -179,7 +182,7 @@ impl Runner {
             return;
         }
         let state = control.resource().state();
-        let was_started = control.resource().has_start_note;
+        let was_started = control.resource().has_start_note();
         match outcome.verdict {
             // The probe found the disk or address of the former resource, which is about to be stopped.
             _ if may_see_other && !was_started => self.mark_offline(id),
@@ -205,6 +208,9 @@ impl Runner {
                 control.transition(Transition::Fail);
                 control.resource_mut().text = outcome_text(outcome);
             }
+        }
+        if let Some(mut control) = self.control(&id.group, &id.resource) {
+            control.resume_stop();
         }
     }
 

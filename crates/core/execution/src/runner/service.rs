@@ -133,7 +133,7 @@ impl ServiceView<'_> {
         let reason = match stopping {
             Some(resource) => Some(resource.history.interruption().unwrap_or_default().to_owned()),
             None if local.has_call(Verb::Demote) => Some("the primary was demoted".to_owned()),
-            None => (required_resources(local).find(|resource| resource.admission.is_added()))
+            None => (required_resources(local).find(|resource| resource.admission.is_from_other_group()))
                 .map(|resource| format!("{} is being moved from another group", resource.spec.name)),
         };
         let to_interruption =

@@ -4,6 +4,7 @@ mod arbitration;
 mod enforcement;
 mod failed_checks;
 mod gates;
+mod intents;
 mod invariants;
 mod maintenance;
 mod names;
@@ -38,7 +39,7 @@ struct TestNode {
     addresses_up: Vec<IpAddr>,
     /// The resources registered with the monitors. `notes` holds the saved start notes.
     registered: BTreeMap<ResourceId, Instance>,
-    notes: BTreeMap<ResourceId, ResourceSpec>,
+    notes: BTreeMap<ResourceId, StartNote>,
     /// All effects, in order.
     log: Vec<Effect>,
 }
@@ -184,7 +185,7 @@ impl TestNode {
                     Effect::RegisterResource(instance) => {
                         drop(self.registered.insert(instance.id.clone(), instance));
                     }
-                    Effect::SaveStartNote(id, spec) => drop(self.notes.insert(id, *spec)),
+                    Effect::SaveStartNote(id, note) => drop(self.notes.insert(id, *note)),
                     Effect::DeleteStartNote(id) => drop(self.notes.remove(&id)),
                     Effect::StrayAddress(id, address) => self.actions.push(format!("{id} has {address}")),
                     _ => {}
@@ -541,7 +542,9 @@ fn termination_is_retried_under_valid_lease_after_monitor_crash() {
     let mut node = TestNode::running(&spec);
     let died = Outcome::failed(Failure::Crashed, "its monitor ended");
     node.order(Action::Stop, Some("d"), 1).unwrap();
-    assert_eq!(node.finish_call(&died), "offline d");
+    for _ in 0..9 {
+        assert_eq!(node.finish_call(&died), "offline d");
+    }
     assert_eq!(node.finish_call(&died), "terminate d");
     assert_eq!(node.state("d"), State::StopFailed);
     for _ in 0..10 {

@@ -90,7 +90,7 @@ fn apply_effect(
             }
         }
         Effect::UnregisterResource(id) => running.monitors.close(&id),
-        Effect::SaveStartNote(id, spec) => start_notes::write(&running.node, &id, *spec),
+        Effect::SaveStartNote(id, note) => start_notes::write(&running.node, &id, *note),
         Effect::DeleteStartNote(id) => start_notes::remove(&running.node, &id),
         Effect::StrayAddress(id, address) => strays::report_stray_address(&running.node, id, address),
         Effect::SetHealthChecks(id, on) => running.monitors.watch(&id, on),

@@ -114,3 +114,21 @@ fn health_check_that_recovers_in_maintenance_mode_ends_the_outage() {
         wait_for_state(n1, GroupState::Online);
     }
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn outage_names_the_unmanaged_resource_that_is_not_started() {
+    let file = "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\n\
+                resource = [{ name = 'app', type = 'dummy' }, { name = 'legacy', type = 'dummy', unmanaged = true }]\n";
+    let cluster = in_process!(1);
+    let [n1] = cluster.all();
+    n1.apply(file).ok();
+    n1.until("an alarm with the cause", |status| {
+        status
+            .alarms
+            .iter()
+            .any(|alarm| alarm.text.contains("does not start the unmanaged resource `legacy`"))
+    });
+    n1.apply(&file.replace("true", "false")).ok();
+    wait_until_group_on(n1, "web", "n1");
+}

@@ -27,6 +27,7 @@ mod container;
 mod container_image;
 mod crash_loops;
 mod credentials;
+mod daemon_crashes;
 mod damaged_database;
 mod data_files;
 mod declarative_file;

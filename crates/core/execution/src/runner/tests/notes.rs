@@ -3,7 +3,7 @@
 use super::*;
 
 /// The start notes left by a daemon that ran `spec` and was killed.
-fn notes(spec: &ClusterSpec) -> BTreeMap<ResourceId, ResourceSpec> {
+fn notes(spec: &ClusterSpec) -> BTreeMap<ResourceId, StartNote> {
     let notes = TestNode::running(spec).notes;
     assert_eq!(notes.len(), 1);
     notes

@@ -359,3 +359,17 @@ fn group_that_is_removed_before_its_first_start_is_released() {
     node.heartbeat(2);
     assert_eq!(node.actions, ["closed", "release 1"]);
 }
+
+#[test]
+fn removed_resource_stops_before_its_dependencies() {
+    let mut node = TestNode::running(&spec(&[("ip", "ip-address"), ("db", "dummy"), ("app", "dummy")]));
+    node.apply_ownership(3, &spec(&[("ip", "ip-address")]), Some(1));
+    for (first, second) in [("app", "db"), ("db", "ip")] {
+        let refused = node.order(Action::Stop, Some(second), 1).unwrap_err();
+        assert_eq!(refused.to_string(), format!("web/{first} must stop before web/{second}"));
+        node.order(Action::Stop, Some(first), 1).unwrap();
+        assert_eq!(node.order(Action::Stop, Some(second), 1), Err(refused));
+        assert_eq!(node.finish_call(&Outcome::done()), format!("offline {first}"));
+    }
+    node.order(Action::Stop, Some("ip"), 1).unwrap();
+}

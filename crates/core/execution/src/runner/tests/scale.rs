@@ -79,7 +79,7 @@ fn backlog_defers_the_stops_of_removed_groups_only() {
     assert_eq!(backlog.admit(node.log.clone(), &configured), node.log);
 
     let immediate = backlog.admit(node.log.clone(), &node.runner);
-    assert_eq!(count_calls(&immediate, Verb::Offline), 250);
+    assert_eq!((immediate.len(), count_calls(&immediate, Verb::Offline)), (500, 166));
     assert_eq!([immediate, drain(&mut backlog)].concat(), node.log);
 }
 

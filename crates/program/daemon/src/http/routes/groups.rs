@@ -16,6 +16,12 @@ use node_runtime::problems::rejected;
 use node_runtime::status::StatusSources;
 use planner::View;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a move waits for the states of its group. They are unknown for a moment after an election or a restart.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub async fn list(State(overview): State<Arc<StatusSources>>, _: Viewer) -> ApiResult<Vec<GroupStatus>> {
     Ok(Json(node_runtime::status::groups::cluster_groups(&overview).await?.groups))
@@ -82,8 +88,16 @@ pub async fn relocate(
     if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     }
-    let inputs = super::plan::leader_inputs(&api).await?;
-    let to = match move_destination(&inputs.spec, &inputs.view, &group, request.to.as_ref()) {
+    let deadline = Instant::now() + PROBE_TIMEOUT;
+    let (inputs, destination) = loop {
+        let inputs = super::plan::leader_inputs(&api).await?;
+        let destination = move_destination(&inputs.spec, &inputs.view, &group, request.to.as_ref());
+        if destination.is_ok() || !awaits_probe(&inputs.view, &group) || Instant::now() >= deadline {
+            break (inputs, destination);
+        }
+        sleep(PROBE_POLL_INTERVAL).await;
+    };
+    let to = match destination {
         // A follower does not know the state of the other nodes' resources, so its reason would mislead.
         Err(problem) if problem.kind == ProblemKind::Conflict && !inputs.leads => {
             let text = format!("group {group} cannot be moved: no leader responds to {}", node.name());
@@ -97,6 +111,11 @@ pub async fn relocate(
     }
     let command = Command::SetGroup { group, change: GroupChange::Move(Some(to)) };
     Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }))
+}
+
+fn awaits_probe(view: &View, group: &GroupName) -> bool {
+    let instances = view.groups.get(group).into_iter().flat_map(|known| &known.instances);
+    instances.flat_map(|instance| instance.resources.values()).any(|state| *state == planner::State::Unknown)
 }
 
 /// Returns the node to which a group would be moved, or the reason why it cannot be moved.

@@ -300,7 +300,7 @@ impl World {
             Effect::UpdateStopOrder { .. } | Effect::Notify(_) => {}
             Effect::RemoveGates(targets) => targets.iter().for_each(|target| self.close_gate(node, target)),
             Effect::Propose(command) => self.queue_write(node, *command, None),
-            Effect::SaveStartNote(id, spec) => drop(self.machines[node].start_notes.insert(id, *spec)),
+            Effect::SaveStartNote(id, note) => drop(self.machines[node].start_notes.insert(id, *note)),
             Effect::DeleteStartNote(id) => drop(self.machines[node].start_notes.remove(&id)),
             Effect::SetHealthChecks(id, on) => {
                 let resource = self.resource_index(&id);

@@ -7,8 +7,9 @@ use crate::tests::cluster::equipment::Equipment;
 use crate::tests::cluster::monitor::Monitor;
 use crate::tests::cluster::world::World;
 use execution::Target;
+use execution::runner::StartNote;
 use model::Moment;
-use model::desired::{ClusterSpec, ResourceSpec};
+use model::desired::ClusterSpec;
 use resource_api::ResourceId;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,7 +35,7 @@ pub(crate) struct Machine {
     pub(crate) equipment: Equipment,
     pub(crate) monitor: Monitor,
     /// The start notes that daemons have saved since boot, with the parameters of each resource.
-    pub(crate) start_notes: BTreeMap<ResourceId, ResourceSpec>,
+    pub(crate) start_notes: BTreeMap<ResourceId, StartNote>,
     /// The number of times that the watchdog was fed.
     pub(crate) feed_count: u64,
     /// The gate deadline of each resource.
