@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use crate::common::{read, root, written_files};
 use crate::tidy::function_name;
 
-/// The first lines of the macro calls that define one test for each of their following lines.
-const TEST_LIST_MACROS: [&str; 3] = ["broken! {", "scenarios! {", "targets! {"];
+/// The ends of the first lines of the macro calls that have one test or case on each of their following lines.
+const TEST_LIST_MACROS: [&str; 4] = ["broken! {", "cases! {", "scenarios! {", "targets! {"];
 
 /// Parts of a file's path that the name of a test omits.
 const OMITTED_PATH_PARTS: [&str; 4] = ["src", "tests", "lib", "mod"];
@@ -32,9 +32,9 @@ fn test_functions(text: &str) -> Vec<String> {
     let mut in_list = false;
     for line in text.lines().map(str::trim) {
         if in_list {
-            in_list = line != "}";
+            in_list = !matches!(line, "}" | "});");
             names.push(line.chars().take_while(|char| char.is_alphanumeric() || *char == '_').collect());
-        } else if TEST_LIST_MACROS.contains(&line) {
+        } else if TEST_LIST_MACROS.iter().any(|start| line.ends_with(start)) {
             in_list = true;
         } else if line.starts_with("crate::golden::formats!(") {
             names.push("formats_match_golden_file".to_owned());

@@ -64,8 +64,16 @@ fn token_and_certificate_allow_remote_administration_through_any_node() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn wrong_expired_and_revoked_credentials_are_rejected() {
-    let cluster = formed!(1 of 2);
+fn unauthorized_requests_to_one_node() {
+    formed!(1 of 2).run_cases(cases! {
+        unprivileged_local_user_is_rejected_by_uid,
+        wrong_expired_and_revoked_credentials_are_rejected,
+        init_is_permitted_only_on_local_socket,
+        cross_site_request_with_client_certificate_is_rejected,
+    });
+}
+
+fn wrong_expired_and_revoked_credentials_are_rejected(cluster: &Cluster) {
     let [n1, client] = cluster.all();
     issue_credential(n1, client, "alice", "");
     issue_credential(n1, client, "bob", "--certificate");
@@ -138,23 +146,17 @@ fn node_and_administrator_certificates_are_not_interchangeable() {
     }
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn init_is_permitted_only_on_local_socket() {
-    let cluster = formed!(1 of 2);
+fn init_is_permitted_only_on_local_socket(cluster: &Cluster) {
     let [n1, client] = cluster.all();
-    issue_credential(n1, client, "alice", "");
-    let server = format!("--server {} {}", n1.address(), token_options("alice"));
+    issue_credential(n1, client, "remote", "");
+    let server = format!("--server {} {}", n1.address(), token_options("remote"));
     client
         .run(&format!("init --name other {server}"))
         .refused(&["only permitted on the node's local socket"]);
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn unprivileged_local_user_is_rejected_by_uid() {
-    let cluster = formed!(1);
-    let [n1] = cluster.all();
+fn unprivileged_local_user_is_rejected_by_uid(cluster: &Cluster) {
+    let n1 = cluster.node(1);
     // The build directory may be inaccessible to other users.
     n1.within(|| std::fs::copy(env!("CARGO_BIN_EXE_steadfast"), "/usr/local/bin/steadfast-e2e")).unwrap();
     let as_nobody = |arguments: &[&str]| {
@@ -171,14 +173,11 @@ fn unprivileged_local_user_is_rejected_by_uid() {
     assert!(n1.wait_for_event(CallerNotAuthorized::ENTRY).text.contains("uid 65534"));
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn cross_site_request_with_client_certificate_is_rejected() {
-    let cluster = formed!(1 of 2);
+fn cross_site_request_with_client_certificate_is_rejected(cluster: &Cluster) {
     let [n1, client] = cluster.all();
-    issue_credential(n1, client, "bob", "--certificate");
-    let read = |file: &str| String::from_utf8(client.read_file(&format!("/tmp/bob/{file}"))).unwrap();
-    let (ca, certificate, key) = (read("ca.pem"), read("bob.crt"), read("bob.key"));
+    issue_credential(n1, client, "browser", "--certificate");
+    let read = |file: &str| String::from_utf8(client.read_file(&format!("/tmp/browser/{file}"))).unwrap();
+    let (ca, certificate, key) = (read("ca.pem"), read("browser.crt"), read("browser.key"));
     let pause = |headers: &str| {
         let proof = ClientCertificate { certificate: &certificate, key: &key };
         let stream = client.connect(&n1.address(), &ca, Some(&proof));

@@ -1,6 +1,6 @@
 //! The cluster configuration is applied atomically and exported byte for byte.
 
-use crate::e2e::cluster::eventually;
+use crate::e2e::cluster::{Cluster, eventually};
 use events::{ConfigurationApplied, ConfigurationRefused};
 
 const FILE: &str = "\
@@ -72,8 +72,14 @@ fn groups_and_built_in_types_are_stored_and_shown() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn dry_run_with_changes_exits_with_3_and_applies_nothing() {
-    let cluster = in_process!(1);
+fn files_that_are_not_applied() {
+    in_process!(1).run_cases(cases! {
+        invalid_file_is_rejected_with_all_locations_and_suggestions,
+        dry_run_with_changes_exits_with_3_and_applies_nothing,
+    });
+}
+
+fn dry_run_with_changes_exits_with_3_and_applies_nothing(cluster: &Cluster) {
     let [n1] = cluster.all();
     let export = n1.ok("export");
     let dry = n1.run_with("apply --file - --dry-run", FILE).exited(3);
@@ -116,10 +122,7 @@ fn apply_with_wrong_revision_is_rejected() {
     apply(n1.status().revision).ok();
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn invalid_file_is_rejected_with_all_locations_and_suggestions() {
-    let cluster = in_process!(1);
+fn invalid_file_is_rejected_with_all_locations_and_suggestions(cluster: &Cluster) {
     let [n1] = cluster.all();
     let before = n1.ok("export");
     let file = FILE.replace("preferred_owners", "prefered_owners").replace("\"web-site\"", "\"web-sight\"");

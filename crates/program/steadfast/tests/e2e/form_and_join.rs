@@ -1,6 +1,6 @@
 //! Forming a cluster, and joining one.
 
-use crate::e2e::cluster::eventually;
+use crate::e2e::cluster::{Cluster, eventually};
 use api::NodeState;
 use events::{ClusterFormed, NodeAdmitted, NodeJoined, VoterPromoted};
 use model::stored::EventRecord;
@@ -56,8 +56,14 @@ fn one_node_forms_a_cluster_and_two_more_join_as_voters() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn status_json_contains_documented_fields() {
-    let cluster = in_process!(2);
+fn requests_to_a_formed_pair() {
+    in_process!(2).run_cases(cases! {
+        status_json_contains_documented_fields,
+        member_cannot_form_or_join_another_cluster,
+    });
+}
+
+fn status_json_contains_documented_fields(cluster: &Cluster) {
     let [n1, _] = cluster.all();
     let text = n1.ok("status --json");
     let status: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -80,10 +86,7 @@ fn status_json_contains_documented_fields() {
     }
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn member_cannot_form_or_join_another_cluster() {
-    let cluster = in_process!(2);
+fn member_cannot_form_or_join_another_cluster(cluster: &Cluster) {
     let [n1, n2] = cluster.all();
     n2.run("init --name other").refused(&["already", "shop", "--if-not-member", "steadfast node evict n2"]);
     n2.join_with(n1, &n1.token("")).refused(&["already", "shop"]);

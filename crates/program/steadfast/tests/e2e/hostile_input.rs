@@ -2,7 +2,7 @@
 //! the cluster.
 
 use crate::e2e::cluster::ask::{request, try_exchange};
-use crate::e2e::cluster::{Node, PORT};
+use crate::e2e::cluster::{Cluster, Node, PORT};
 use events::{ConnectionsRefused, HeartbeatRejected};
 use lab::Network;
 use std::io::{Read, Write};
@@ -28,8 +28,16 @@ fn garbage(length: usize, seed: u64) -> Vec<u8> {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn garbage_on_every_port_does_not_disturb_the_cluster() {
-    let cluster = formed!(3 of 4);
+fn hostile_traffic_from_a_non_member() {
+    formed!(3 of 4).run_cases(cases! {
+        garbage_on_every_port_does_not_disturb_the_cluster,
+        garbage_datagrams_are_dropped_and_events_are_rate_limited,
+        oversized_requests_are_rejected_and_block_nothing,
+        half_open_connections_from_a_non_member_disturb_neither_heartbeats_nor_writes,
+    });
+}
+
+fn garbage_on_every_port_does_not_disturb_the_cluster(cluster: &Cluster) {
     let [n1, n2, n3, outsider] = cluster.all();
     let calm = cluster.stability_snapshot();
     let ca = n1.identity().ca_certificate;
@@ -56,10 +64,7 @@ fn garbage_on_every_port_does_not_disturb_the_cluster() {
     n3.apply("[cluster]\nname = \"shop\"\n# undisturbed\n").ok();
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn garbage_datagrams_are_dropped_and_events_are_rate_limited() {
-    let cluster = formed!(3 of 4);
+fn garbage_datagrams_are_dropped_and_events_are_rate_limited(cluster: &Cluster) {
     let [n1, n2, n3, outsider] = cluster.all();
     let calm = cluster.stability_snapshot();
     let socket = outsider.within(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
@@ -83,11 +88,8 @@ fn garbage_datagrams_are_dropped_and_events_are_rate_limited() {
     }
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn oversized_requests_are_rejected_and_block_nothing() {
-    let cluster = formed!(2 of 3);
-    let [n1, n2, outsider] = cluster.all();
+fn oversized_requests_are_rejected_and_block_nothing(cluster: &Cluster) {
+    let [n1, n2, n3, outsider] = cluster.all();
     let calm = cluster.stability_snapshot();
     let ca = n1.identity().ca_certificate;
     let huge = " ".repeat(16 << 20);
@@ -108,18 +110,16 @@ fn oversized_requests_are_rejected_and_block_nothing() {
     // An authorized client gets the size error.
     let local = n1.request_locally("POST", api::endpoints::APPLY.path, &huge);
     assert_eq!((local.status, local.problem().kind), (400, api::ProblemKind::BadRequest));
-    cluster.wait_until_settled(&[n1, n2]);
+    cluster.wait_until_settled(&[n1, n2, n3]);
     calm.assert_undisturbed();
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn half_open_connections_from_a_non_member_disturb_neither_heartbeats_nor_writes() {
-    let cluster = formed!(3 of 4);
+fn half_open_connections_from_a_non_member_disturb_neither_heartbeats_nor_writes(cluster: &Cluster) {
     let [n1, n2, n3, outsider] = cluster.all();
     let members = [n1, n2, n3];
     let leader = cluster.wait_until_settled(&members);
     let calm = cluster.stability_snapshot();
+    assert_eq!(leader.events_with_id(ConnectionsRefused::ENTRY.id), []);
     let open = flood_with_connections(outsider, leader, &members);
     leader.wait_for_event(ConnectionsRefused::ENTRY);
     cluster.wait_until_settled(&members);

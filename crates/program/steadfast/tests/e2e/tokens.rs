@@ -1,7 +1,7 @@
 //! Join tokens are valid once, for a limited time, for one cluster and optionally one node. Every rejection names its
 //! reason, has its own event, and leaves the token valid.
 
-use crate::e2e::cluster::{Node, eventually, wait_for};
+use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use api::TokenInfo;
 use events::{
     JoinAddressTaken, JoinFailed, JoinNameTaken, JoinTokenAltered, JoinTokenBound, JoinTokenDamaged,
@@ -34,10 +34,17 @@ fn used_token_is_rejected_and_names_the_node_that_used_it() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn expired_token_is_rejected_with_its_expiry_time() {
+fn expired_and_altered_tokens() {
     let cluster = in_process!(1 of 2);
+    cluster.node(2).start();
+    cluster.run_cases(cases! {
+        expired_token_is_rejected_with_its_expiry_time,
+        token_with_a_wrong_secret_or_id_is_rejected_and_the_original_stays_valid,
+    });
+}
+
+fn expired_token_is_rejected_with_its_expiry_time(cluster: &Cluster) {
     let [n1, n2] = cluster.all();
-    n2.start();
     // `init` has created another token, which stays valid.
     let token = n1.token("--ttl 1s");
     wait_for("the token has expired", || states(n1).contains(&"expired".to_owned()).then_some(()));
@@ -80,12 +87,8 @@ fn mistyped_token_is_detected_before_a_request_is_sent() {
     n2.join_with(n1, &format!("  {token}\n")).ok();
 }
 
-#[test]
-#[ignore = "cargo xtask test"]
-fn token_with_a_wrong_secret_or_id_is_rejected_and_the_original_stays_valid() {
-    let cluster = in_process!(1 of 2);
+fn token_with_a_wrong_secret_or_id_is_rejected_and_the_original_stays_valid(cluster: &Cluster) {
     let [n1, n2] = cluster.all();
-    n2.start();
     let token = n1.token("");
     let original: JoinToken = token.parse().unwrap();
     // Serializing an altered token gives it a valid checksum.

@@ -2,12 +2,15 @@
 
 pub(crate) mod ask;
 mod calm;
+#[macro_use]
+mod cases;
 mod in_process;
 mod node;
 mod run;
 mod service;
 mod systemd;
 
+pub(crate) use cases::Case;
 pub(crate) use cluster_driver::PORT;
 pub(crate) use node::Node;
 pub(crate) use run::CommandOutput;
