@@ -360,6 +360,7 @@ fn ensure_runner(running: &Arc<LocalResources>, id: NodeId) {
         let notes = start_notes::read(node);
         running.service_log.left_resources.get_or_init(|| !notes.is_empty());
         runner.load_start_notes(notes);
+        runner.load_established_resources(start_notes::read_established(node));
         inner.runner = Some(runner);
         *running.coordinator.lock() = Some(Coordinator::new(id, node.incarnation(), clock::moment()));
     }

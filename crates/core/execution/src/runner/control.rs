@@ -307,6 +307,10 @@ impl<'r> ResourceControl<'r> {
                 true => AdmissionEvent::ChangedInRunningGroup,
                 false => AdmissionEvent::ChangedInStoppedGroup,
             });
+            if self.local.phase().is_closed() {
+                // The previous incarnation ran it with other parameters.
+                self.local.established.remove(self.name);
+            }
         }
         if !self.local.may_run() {
             self.local.primary = false;

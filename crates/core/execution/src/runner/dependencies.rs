@@ -2,8 +2,8 @@
 
 use super::local_resource::{LocalResource, PendingChange};
 use super::resource_map::ResourceMap;
-use model::ResourceName;
-use model::desired::{GroupSpec, ResourceSpec};
+use model::desired::{Failback, GroupPolicy, GroupSpec, ResourceSpec};
+use model::{GroupName, ResourceName};
 use planner::State;
 use std::collections::BTreeSet;
 
@@ -12,8 +12,30 @@ pub(super) fn is_virtual_ip(spec: &ResourceSpec) -> bool {
 }
 
 pub(super) fn set_implicit_dependencies(resources: &mut ResourceMap, spec: &GroupSpec) {
-    let order = spec.start_order();
-    for item in &spec.resources {
+    set_dependencies_of(resources, spec, &spec.resources);
+}
+
+/// Derives the implicit dependencies of removed resources from the start notes, because their configuration is gone.
+pub(super) fn set_orphan_dependencies(resources: &mut ResourceMap, name: GroupName) {
+    let started = || resources.values().filter(|resource| resource.has_start_note());
+    let removed = started().filter(|resource| resource.pending_change == PendingChange::Removal);
+    let removed: Vec<ResourceSpec> = removed.map(|resource| resource.spec.clone()).collect();
+    let started_group = GroupSpec {
+        name,
+        description: None,
+        preferred_owners: Vec::new(),
+        possible_owners: Vec::new(),
+        anti_affinity: Vec::new(),
+        failback: Failback::default(),
+        policy: GroupPolicy::default(),
+        resources: started().map(|resource| resource.spec.clone()).collect(),
+    };
+    set_dependencies_of(resources, &started_group, &removed);
+}
+
+fn set_dependencies_of(resources: &mut ResourceMap, group: &GroupSpec, items: &[ResourceSpec]) {
+    let order = group.start_order();
+    for item in items {
         if let Some(resource) = resources.get_mut(&item.name) {
             let implied = order.implied_order(item);
             resource.implicit_dependencies =

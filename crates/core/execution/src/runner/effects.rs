@@ -7,7 +7,7 @@ use lease::GroupGeneration;
 use model::stored::Command;
 use model::{GroupName, Moment, ResourceName};
 use resource_api::{Instance, ResourceId, Verb};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -23,6 +23,9 @@ pub enum Effect {
     SaveStartNote(ResourceId, Box<StartNote>),
     /// Delete the start note, because the resource is confirmed stopped.
     DeleteStartNote(ResourceId),
+    /// Save which resources of an open group are no newcomers, like a start note. An empty set deletes the record. The next
+    /// incarnation loads it with [`Runner::load_established_resources`].
+    SaveEstablishedResources(GroupName, BTreeSet<ResourceName>),
     /// Report that a resource's address was assigned to this node externally, although it does not own the group.
     StrayAddress(ResourceId, IpAddr),
     /// Enable (`true`) or disable health checks for a resource.

@@ -12,6 +12,7 @@ use model::desired::{ClusterSpec, GroupSpec, OnFail};
 use model::{GroupName, ResourceName};
 use planner::State;
 use resource_api::Verb;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The state of a group on this node.
@@ -22,6 +23,9 @@ pub(super) struct LocalGroup {
     pub(super) spec: Option<SharedGroupSpec>,
     pub(super) lifecycle: GroupLifecycle,
     pub(super) resources: ResourceMap,
+    /// The resources that are no newcomers, as saved by this or the previous incarnation. A stopped resource has no start
+    /// note, so a new daemon could not otherwise tell it from an added one. Empty if the group has only one resource.
+    pub(super) established: BTreeSet<ResourceName>,
     pub(super) primary: bool,
     /// The failures that are not in the database yet.
     pub(super) failures: Vec<ObservedFailure>,
@@ -62,6 +66,7 @@ impl LocalGroup {
             spec: None,
             lifecycle: GroupLifecycle::default(),
             resources: ResourceMap::default(),
+            established: BTreeSet::new(),
             primary: false,
             failures: Vec::new(),
             changed_at_report: 0,
@@ -120,11 +125,31 @@ impl LocalGroup {
             && self.resources.iter().any(|(name, resource)| name != except && resource.state().is_serving())
     }
 
-    /// Resets the newcomers when the group is opened. If it was found running, its other resources are newcomers.
+    /// Resets the newcomers when the group is opened. If it was found running, they are those of the previous incarnation.
     pub(super) fn reset_newcomers(&mut self, found_running: bool) {
         for resource in self.resources.values_mut() {
-            let event = if found_running { adoption_event(resource) } else { AdmissionEvent::JoinedGroup };
+            let event = if found_running {
+                adoption_event(resource, &self.established)
+            } else {
+                AdmissionEvent::JoinedGroup
+            };
             resource.admission.apply(event);
+        }
+    }
+
+    /// Saves the established resources if they have changed. A closed group keeps those of the previous incarnation.
+    pub(super) fn save_established(&mut self, outbox: &mut Outbox) {
+        if !matches!(self.phase(), Phase::Opening(_) | Phase::Open(_)) {
+            return;
+        }
+        let has_several = self.resources.len() > 1;
+        let current = self.resources.iter().filter(|(_, it)| has_several && !it.admission.is_newcomer());
+        let current: Vec<&ResourceName> = current.map(|(name, _)| name).collect();
+        if current.len() != self.established.len()
+            || current.iter().any(|name| !self.established.contains(*name))
+        {
+            self.established = current.into_iter().cloned().collect();
+            outbox.push(Effect::SaveEstablishedResources(self.name.clone(), self.established.clone()));
         }
     }
 
@@ -134,7 +159,9 @@ impl LocalGroup {
         if !self.phase().is_closed() {
             self.select(|resource| resource.admission.is_added())
         } else if self.has_serving_resource() {
-            self.select(|resource| matches!(adoption_event(resource), AdmissionEvent::Added(_)))
+            self.select(|resource| {
+                matches!(adoption_event(resource, &self.established), AdmissionEvent::Added(_))
+            })
         } else {
             Vec::new()
         }
@@ -156,8 +183,11 @@ impl LocalGroup {
     }
 
     /// Closes the group, and discards what belongs to its ownership.
-    pub(super) fn close(&mut self) {
+    pub(super) fn close(&mut self, outbox: &mut Outbox) {
         self.lifecycle.enter(Phase::Closed);
+        if !std::mem::take(&mut self.established).is_empty() {
+            outbox.push(Effect::SaveEstablishedResources(self.name.clone(), BTreeSet::new()));
+        }
         self.enforcement.clear_stop();
         self.resources.values_mut().for_each(|resource| resource.history = RunHistory::NotRun);
         self.primary = false;
@@ -209,8 +239,12 @@ impl LocalGroup {
 }
 
 /// How a resource is admitted when its group is found running.
-fn adoption_event(resource: &LocalResource) -> AdmissionEvent {
-    if resource.state().is_serving() || resource.has_unfinished_stop() {
+fn adoption_event(resource: &LocalResource, established: &BTreeSet<ResourceName>) -> AdmissionEvent {
+    let is_established = match established.is_empty() {
+        true => resource.has_unfinished_stop(),
+        false => established.contains(&resource.spec.name),
+    };
+    if is_established || resource.state().is_serving() {
         AdmissionEvent::JoinedGroup
     } else if resource.has_start_note() {
         AdmissionEvent::StoppedInRunningGroup

@@ -10,8 +10,8 @@ use super::local_resource::{LocalResource, PendingChange};
 use super::observations::ObservedRun;
 use crate::order::{InstanceReport, ResourceReport};
 use crate::protection::is_gated;
-use model::GroupName;
 use model::desired::ResourceSpec;
+use model::{GroupName, ResourceName};
 use planner::State;
 use resource_api::ResourceId;
 use serde::{Deserialize, Serialize};
@@ -62,11 +62,14 @@ pub(super) struct InheritedNotes {
     unmatched: BTreeMap<ResourceId, StartNote>,
     /// The groups of all notes.
     groups: BTreeSet<GroupName>,
+    /// The established resources of the groups for which no local group has been created yet.
+    pub(super) established: BTreeMap<GroupName, BTreeSet<ResourceName>>,
 }
 
 impl InheritedNotes {
     pub(super) fn new(notes: BTreeMap<ResourceId, StartNote>) -> Self {
-        Self { groups: notes.keys().map(|id| id.group.clone()).collect(), unmatched: notes }
+        let groups = notes.keys().map(|id| id.group.clone()).collect();
+        Self { groups, unmatched: notes, established: BTreeMap::new() }
     }
 
     pub(super) fn had_note(&self, group: &GroupName) -> bool {
@@ -75,6 +78,10 @@ impl InheritedNotes {
 
     pub(super) fn unmatched(&self) -> impl Iterator<Item = (&ResourceId, &ResourceSpec)> {
         self.unmatched.iter().map(|(id, note)| (id, &note.spec))
+    }
+
+    pub(super) fn find_unmatched_in(&self, group: &GroupName) -> Option<&ResourceName> {
+        self.unmatched.keys().find(|id| id.group == *group).map(|id| &id.resource)
     }
 
     /// Creates the state of a configured resource. If its start note has other parameters, the noted ones stay in

@@ -316,6 +316,7 @@ impl Runner {
             found_running,
             stop_order,
         });
+        self.save_established(group);
         if found_running {
             self.verify_route_metrics(group);
         }
@@ -427,7 +428,7 @@ impl Runner {
     pub(super) fn close_and_release(&mut self, ownership: &GroupGeneration) {
         let group = &ownership.group;
         if let Some(local) = self.groups.get_mut(group) {
-            local.close();
+            local.close(&mut self.outbox);
         }
         self.holder.confirm_closed(ownership);
         self.ownerships.record_release(ownership);

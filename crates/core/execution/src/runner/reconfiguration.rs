@@ -3,7 +3,7 @@
 //! A resource keeps the type and parameters of its start until it is stopped. All other settings apply immediately.
 
 use super::admission::{AdmissionEvent, Provenance};
-use super::dependencies::{next_to_stop, set_implicit_dependencies};
+use super::dependencies::{next_to_stop, set_implicit_dependencies, set_orphan_dependencies};
 use super::effects::Outbox;
 use super::lifecycle::Transition;
 use super::local_group::{LocalGroup, SharedGroupSpec};
@@ -11,8 +11,8 @@ use super::local_resource::{LocalResource, PendingChange, resource_id};
 use super::mount_options::needs_dirsync;
 use super::notes::{InheritedNotes, StartNote};
 use super::{Effect, Runner, Target};
-use model::GroupName;
 use model::desired::{ClusterSpec, GroupSpec, ResourceSpec};
+use model::{GroupName, ResourceName};
 use resource_api::{ResourceId, Verb};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,8 +24,20 @@ impl Runner {
         self.notes = InheritedNotes::new(notes);
     }
 
+    /// Loads what [`Effect::SaveEstablishedResources`] has saved since boot. Call it directly after [`Self::load_start_notes`].
+    pub fn load_established_resources(&mut self, established: BTreeMap<GroupName, BTreeSet<ResourceName>>) {
+        self.notes.established = established;
+    }
+
+    pub(super) fn save_established(&mut self, group: &GroupName) {
+        if let Some(local) = self.groups.get_mut(group) {
+            local.save_established(&mut self.outbox);
+        }
+    }
+
     /// Probes the resources that have a start note but are no longer configured.
     pub(super) fn probe_orphans(&mut self) {
+        let mut groups = BTreeSet::new();
         for (id, resource) in self.notes.take_orphans() {
             self.groups.index_resource(&id.group, &resource.spec.kind);
             self.outbox.push(Effect::RegisterResource(resource.to_instance(&id.group)));
@@ -35,6 +47,12 @@ impl Runner {
             self.groups.mark_outdated(&id.group);
             self.call_monitor(&id.group, &id.resource, Verb::Probe);
             self.groups.mark_changed(&id.group);
+            groups.insert(id.group);
+        }
+        for group in groups {
+            let local = self.groups.get_or_insert(&group);
+            local.established.extend(self.notes.established.remove(&group).into_iter().flatten());
+            set_orphan_dependencies(&mut local.resources, group);
         }
     }
 
@@ -63,6 +81,7 @@ impl Runner {
         spec.resources.iter().for_each(|item| self.groups.index_resource(&spec.name, &item.kind));
         let local = self.groups.get_or_insert(&spec.name);
         local.spec = Some(spec.clone());
+        local.established.extend(self.notes.established.remove(&spec.name).into_iter().flatten());
         local.is_stop_order_outdated = true;
         let mut unknown = Vec::new();
         for item in &spec.resources {
@@ -82,6 +101,7 @@ impl Runner {
         set_implicit_dependencies(&mut local.resources, spec);
         mark_removed_resources(local, spec);
         local.drop_removed_resources(&mut self.outbox);
+        local.save_established(&mut self.outbox);
         self.remove_unused_gates(&spec.name, gates);
         for name in unknown {
             self.call_monitor(&spec.name, name, Verb::Probe);

@@ -44,6 +44,7 @@ impl Runner {
         }
         // A stopped resource may have been removed during a check.
         self.drop_removed_resources_and_gates(group);
+        self.save_established(group);
         if !is_uneventful {
             self.groups.mark_changed(group);
         }
@@ -136,6 +137,7 @@ impl Runner {
                 self.on_probe_result(clock, id, outcome);
             }
         }
+        self.save_established(&id.group);
         self.groups.mark_changed(&id.group);
         self.continue_closing(&id.group);
     }

@@ -40,6 +40,7 @@ struct TestNode {
     /// The resources registered with the monitors. `notes` holds the saved start notes.
     registered: BTreeMap<ResourceId, Instance>,
     notes: BTreeMap<ResourceId, StartNote>,
+    established: BTreeMap<GroupName, BTreeSet<ResourceName>>,
     /// All effects, in order.
     log: Vec<Effect>,
 }
@@ -115,6 +116,7 @@ impl TestNode {
             addresses_up: retained,
             registered: BTreeMap::new(),
             notes: BTreeMap::new(),
+            established: BTreeMap::new(),
             log: Vec::new(),
         }
     }
@@ -187,6 +189,9 @@ impl TestNode {
                     }
                     Effect::SaveStartNote(id, note) => drop(self.notes.insert(id, *note)),
                     Effect::DeleteStartNote(id) => drop(self.notes.remove(&id)),
+                    Effect::SaveEstablishedResources(group, names) => {
+                        drop(self.established.insert(group, names));
+                    }
                     Effect::StrayAddress(id, address) => self.actions.push(format!("{id} has {address}")),
                     _ => {}
                 }

@@ -92,6 +92,9 @@ fn apply_effect(
         Effect::UnregisterResource(id) => running.monitors.close(&id),
         Effect::SaveStartNote(id, note) => start_notes::write(&running.node, &id, *note),
         Effect::DeleteStartNote(id) => start_notes::remove(&running.node, &id),
+        Effect::SaveEstablishedResources(group, names) => {
+            start_notes::write_established(&running.node, group, names);
+        }
         Effect::StrayAddress(id, address) => strays::report_stray_address(&running.node, id, address),
         Effect::SetHealthChecks(id, on) => running.monitors.watch(&id, on),
         Effect::Call { call, id, verb, timeout: within, arguments } => {

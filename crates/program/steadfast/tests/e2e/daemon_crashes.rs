@@ -153,3 +153,26 @@ fn move_waits_briefly_for_the_probes_of_a_restarted_daemon() {
         n1.ok("group move web --to n2");
     });
 }
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn resource_that_was_stopped_before_the_daemon_restarted_still_fails_over() {
+    let cluster = formed!(3);
+    let [n1, _, n3] = cluster.all();
+    n1.apply(
+        "[cluster]\nname = 'shop'\n[[group]]\nname = 'web'\npreferred_owners = ['n3', 'n2']\ndrill = 'off'\nresource = [\
+         { name = 'other', type = 'process', command = ['/bin/sleep', '2000'] },\
+         { name = 'app', type = 'process', command = ['/bin/sh', '-c', 'test ! -e /run/broken && exec sleep 1000'] }]\n",
+    )
+    .ok();
+    wait_until_group_on(n1, "web", "n3");
+    n1.ok("maintenance on web");
+    eventually("the program to be killed", || n3.try_sh("pkill -xf 'sleep 1000'").code == Some(0));
+    n3.sh("touch /run/broken");
+    n3.wait_for_event(ResourceFailed::ENTRY);
+    n3.stop();
+    n3.start();
+    n3.wait_for_event(events::ResourceStoppedWithoutDaemon::ENTRY);
+    n1.ok("maintenance off web");
+    wait_until_group_on(n1, "web", "n2");
+}

@@ -11,6 +11,8 @@ fn restart_daemon(previous: TestNode, spec: &ClusterSpec, generation: Option<u64
     let mut node = TestNode::restarted();
     node.notes = previous.notes;
     node.runner.load_start_notes(node.notes.clone());
+    node.established = previous.established;
+    node.runner.load_established_resources(node.established.clone());
     node.apply_ownership(2, spec, generation);
     node
 }
@@ -122,4 +124,94 @@ fn adopted_group_does_not_serve_until_its_missing_resource_runs() {
     node.order(Action::Start, Some("app"), 1).unwrap();
     assert_eq!(node.finish_call(&Outcome::done()), "online app");
     assert!(is_serving(&node));
+}
+
+/// Restarts the daemon, finds only `ip` running, and returns whether a failed start of `app` is that of a newcomer.
+fn is_newcomer_after_restart(previous: TestNode, spec: &ClusterSpec) -> bool {
+    let mut node = restart_daemon(previous, spec, Some(1));
+    assert_eq!(node.finish_call(&Outcome::running()), "probe ip");
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe app");
+    node.heartbeat(2);
+    node.order(Action::Start, Some("app"), 1).unwrap();
+    while !node.calls.is_empty() {
+        let outcome = match node.calls[0].2 {
+            Verb::Online => Outcome::failed(Failure::Undefined, "it has exited"),
+            Verb::Probe => Outcome::not_running(),
+            _ => Outcome::done(),
+        };
+        node.finish_call(&outcome);
+    }
+    let failure =
+        node.actions.iter().find(|action| action.starts_with("failed")).expect("the start has failed");
+    failure.contains("new in a running group")
+}
+
+#[test]
+fn resource_that_does_not_run_is_a_newcomer_after_a_restart_only_if_it_was_added() {
+    let (before, spec) = (spec(&[("ip", "ip-address")]), spec(&[("ip", "ip-address"), ("app", "process")]));
+    let added = || {
+        let mut node = TestNode::running(&before);
+        node.apply_ownership(3, &spec, Some(1));
+        node.finish_call(&Outcome::not_running());
+        node.order(Action::Start, Some("app"), 1).unwrap();
+        node
+    };
+    let stopped = |mut node: TestNode| {
+        node.order(Action::Stop, Some("app"), 1).unwrap();
+        node.finish_call(&Outcome::done());
+        node
+    };
+    let mut admitted = added();
+    admitted.finish_call(&Outcome::done());
+    let mut not_started = TestNode::new();
+    not_started.apply_ownership(1, &spec, None);
+    (0..2).for_each(|_| drop(not_started.finish_call(&Outcome::not_running())));
+    not_started.apply_ownership(2, &spec, Some(1));
+    not_started.heartbeat(2);
+    not_started.order(Action::Start, Some("ip"), 1).unwrap();
+    for (case, node, is_newcomer) in [
+        ("exited without a daemon", TestNode::running(&spec), false),
+        ("stopped", stopped(TestNode::running(&spec)), false),
+        ("not started yet", not_started, false),
+        ("added, started and stopped", stopped(admitted), false),
+        ("added and starting", added(), true),
+        ("added without a daemon", TestNode::running(&before), true),
+    ] {
+        assert_eq!(is_newcomer_after_restart(node, &spec), is_newcomer, "{case}");
+    }
+}
+
+#[test]
+fn established_resources_are_deleted_when_the_group_closes() {
+    let spec = spec(&[("ip", "ip-address"), ("app", "process")]);
+    let mut node = TestNode::running(&spec);
+    assert_eq!(node.established[&group("web")].len(), 2);
+    node.apply_ownership(3, &ClusterSpec::default(), None);
+    (0..2).for_each(|_| drop(node.finish_call(&Outcome::done())));
+    assert!(node.established[&group("web")].is_empty());
+}
+
+#[test]
+fn removed_service_stops_before_its_implicit_dependency_after_a_restart() {
+    let mut spec = spec(&[("ip", "ip-address"), ("app", "process")]);
+    spec.groups[0].resources[1].depends_on.clear();
+    let mut node = restart_daemon(TestNode::running(&spec), &ClusterSpec::default(), Some(1));
+    node.heartbeat(2);
+    (0..2).for_each(|_| drop(node.finish_call(&Outcome::running())));
+    assert_eq!(node.calls.len(), 1, "{:?}", node.calls);
+    assert_eq!(node.finish_call(&Outcome::done()), "offline app");
+    assert_eq!(node.finish_call(&Outcome::done()), "offline ip");
+}
+
+#[test]
+fn dependency_of_a_removed_resource_does_not_stop_before_the_first_lease() {
+    let without_app = spec(&[("db", "process")]);
+    let previous = TestNode::running(&spec(&[("db", "process"), ("app", "process")]));
+    let mut node = restart_daemon(previous, &without_app, Some(1));
+    assert_eq!(node.finish_call(&Outcome::running()), "probe db");
+    let refusal = node.order(Action::Stop, Some("db"), 1).unwrap_err().to_string();
+    assert!(refusal.contains("web/app must stop before web/db"), "{refusal}");
+    node.heartbeat(2);
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe app");
+    node.order(Action::Stop, Some("db"), 1).unwrap();
 }

@@ -34,7 +34,7 @@ fn forget_releases(runner: &mut Runner) {
 #[test]
 fn faults_in_opening_and_releasing_are_detected() {
     assert_detected("before its group is open", |runner, _| {
-        web(runner).close();
+        web(runner).close(&mut crate::runner::effects::Outbox::default());
         runner.call_monitor(&group("web"), &resource("d"), Verb::Online);
     });
     assert_detected("released while d is Online", |runner, _| runner.close_and_release(&ownership()));

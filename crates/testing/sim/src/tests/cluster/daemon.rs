@@ -184,6 +184,7 @@ impl World {
         daemon.runner = Runner::new(id(node), incarnation_id(incarnation), settings, now);
         daemon.coordinator = Coordinator::new(id(node), incarnation_id(incarnation << 16), now);
         daemon.runner.load_start_notes(self.machines[node].start_notes.clone());
+        daemon.runner.load_established_resources(self.machines[node].established.clone());
         daemon.last_tick = now;
         self.start_monitor(node);
         self.schedule_first_scan(node);
@@ -302,6 +303,9 @@ impl World {
             Effect::Propose(command) => self.queue_write(node, *command, None),
             Effect::SaveStartNote(id, note) => drop(self.machines[node].start_notes.insert(id, *note)),
             Effect::DeleteStartNote(id) => drop(self.machines[node].start_notes.remove(&id)),
+            Effect::SaveEstablishedResources(group, names) => {
+                drop(self.machines[node].established.insert(group, names));
+            }
             Effect::SetHealthChecks(id, on) => {
                 let resource = self.resource_index(&id);
                 self.set_health_checks(node, resource, on);

@@ -8,10 +8,10 @@ use crate::tests::cluster::monitor::Monitor;
 use crate::tests::cluster::world::World;
 use execution::Target;
 use execution::runner::StartNote;
-use model::Moment;
 use model::desired::ClusterSpec;
+use model::{GroupName, Moment, ResourceName};
 use resource_api::ResourceId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use store::engine::create_backend;
 use test_support::Rng;
@@ -36,6 +36,8 @@ pub(crate) struct Machine {
     pub(crate) monitor: Monitor,
     /// The start notes that daemons have saved since boot, with the parameters of each resource.
     pub(crate) start_notes: BTreeMap<ResourceId, StartNote>,
+    /// The established resources of each group, as daemons have saved them since boot.
+    pub(crate) established: BTreeMap<GroupName, BTreeSet<ResourceName>>,
     /// The number of times that the watchdog was fed.
     pub(crate) feed_count: u64,
     /// The gate deadline of each resource.
@@ -73,6 +75,7 @@ impl Machine {
             equipment: Equipment::default(),
             monitor: Monitor::new(resources),
             start_notes: BTreeMap::new(),
+            established: BTreeMap::new(),
             feed_count: 0,
             gates: vec![None; resources],
             disk,
@@ -88,6 +91,7 @@ impl Machine {
         self.disk.cut_power();
         self.monitor = Monitor::new(self.gates.len());
         self.start_notes.clear();
+        self.established.clear();
         self.gates.fill(None);
     }
 }
