@@ -172,13 +172,16 @@ impl World {
     fn must_stay(&self, leader: usize, config: &Config, host: usize, asset: Asset) -> bool {
         let Some((group, root)) = config.group_of(asset).zip(config.root_of(asset)) else { return false };
         let record = self.daemons[leader].state.groups.get(&group_name(group.name));
-        // The failure of a resource that is new in a running group does not move the group.
+        // The failure of a resource that is new in a running group does not move the group. Only an edit makes one new.
+        let is_edited = (self.swarm.configs.values().map(|other| other.group_of(asset))).any(|other| {
+            other.is_none_or(|other| other.name != group.name || other.resources != group.resources)
+        });
         let mut failures = record.into_iter().flat_map(|record| &record.failures);
         let has_other_replica = |data: Asset| {
             let mut others = self.current_nodes().filter(|node| self.swarm.nodes[*node].host != host);
             others.any(|node| self.stream_source(node, data).is_some() || self.is_serving(node, data))
         };
-        failures.any(|failure| execution::order::is_newcomer_failure(&failure.reason))
+        (is_edited && failures.any(|failure| execution::order::is_newcomer_failure(&failure.reason)))
             || group.count(Kind::Database) > 0
             || root.assets().any(|data| data.kind == Kind::Replicated && !has_other_replica(data))
     }
