@@ -37,6 +37,9 @@ const OBSERVED_US: u64 = 10 * SECOND_US;
 
 const POLL_US: u64 = 50_000;
 
+/// The resolution of the time of an election, which must be far below the shortest lease. It divides [`POLL_US`].
+const LEADER_POLL_US: u64 = 2_000;
+
 /// Falsifies the inputs of the forecast, to show that the oracle detects a wrong forecast.
 type Distortion = fn(&mut FailoverConditions, &mut planner::View);
 
@@ -107,6 +110,15 @@ impl World {
         (forecast, !link_faults.is_empty() || (0..self.daemons.len()).any(is_cut_off))
     }
 
+    /// The time within which a leader must have applied an entry of its term, so that one more heartbeat renews every lease.
+    fn election_allowance_us(&self) -> u64 {
+        let up = (0..self.daemons.len()).filter(|node| self.machines[*node].up);
+        let leases = up.map(|node| self.daemons[node].runner.lease_remaining(self.clock(node)));
+        let heartbeat = Timers::for_profile(self.spec.profile).heartbeat;
+        let shortest = leases.filter(|lease| !lease.is_zero()).min();
+        shortest.map_or(u64::MAX, |lease| lease.saturating_sub(heartbeat).as_micros().try_into().unwrap())
+    }
+
     /// The number of configured resources of each group. A lasting network fault can prevent the reversal of an edit.
     fn resource_counts(&self, leader: usize) -> Vec<usize> {
         self.with_inputs(leader, |inputs| {
@@ -168,7 +180,7 @@ struct Loss {
     has_broken_link: bool,
     /// The leader counted the node as down before.
     counted_as_down: bool,
-    /// The next leader was elected, but only after the leases had expired. The forecast assumes a shorter election.
+    /// The next leader was elected, but too late to renew the leases. The forecast assumes a shorter election.
     has_slow_election: bool,
 }
 
@@ -187,7 +199,7 @@ fn compare(
         _ if before.is_none() => ("running", false),
         // The forecast omits a node that already counts as down, although it may still vote. A protected group must not
         // depend on that vote.
-        None if counted_as_down && forecast.protection == ProtectionState::Unprotected => ("omitted", true),
+        None if counted_as_down && forecast.protection != ProtectionState::Protected => ("omitted", true),
         _ if has_slow_election && loss.is_none_or(|loss| !loss.is_fatal) => {
             ("slow election", timeline.last() != Some(&None))
         }
@@ -239,10 +251,14 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
             world.cut_power(lost);
             result
         };
+        let allowance_us = world.lock().election_allowance_us();
         let (mut timelines, mut has_leader) = (vec![Vec::new(); before.len()], Vec::new());
         for _ in 0..OBSERVED_US / POLL_US {
-            run_for(&world, &mut wakeups, POLL_US).await;
-            has_leader.push(world.lock().current_leader().is_some());
+            for _ in 0..POLL_US / LEADER_POLL_US {
+                run_for(&world, &mut wakeups, LEADER_POLL_US).await;
+                let world = world.lock();
+                has_leader.push(world.current_leader().is_some_and(|node| world.is_established_leader(node)));
+            }
             timelines
                 .iter_mut()
                 .zip(world.lock().serving_nodes(&counts))
@@ -251,10 +267,8 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
         let world = world.lock();
         assert_eq!(world.oracle.violations, Vec::<String>::new(), "seed {seed}");
         // A lower bound, because the first poll with a leader is not counted.
-        let election_us =
-            has_leader.iter().position(|it| *it).map(|polls| u128::from(polls as u64 * POLL_US));
-        let has_slow_election =
-            election_us >= Some(Timers::for_profile(world.spec.profile).lease.as_micros());
+        let election_us = has_leader.iter().position(|it| *it).map(|polls| polls as u64 * LEADER_POLL_US);
+        let has_slow_election = election_us > Some(allowance_us);
         let loss = Loss { node: lost, has_broken_link, counted_as_down, has_slow_election };
         let result =
             |(index, group): (usize, &model::desired::GroupSpec)| {
@@ -295,6 +309,16 @@ fn forecast_names_an_owner_or_a_successor_that_may_not_reach_the_next_leader() {
     for seed in [8_500_103, 8_500_359, 8_600_151, 8_600_183] {
         let results = run(seed, World::make_permanent_change, |_, _| {});
         assert!(results.contains(&Ok("conditional")) && results.iter().all(Result::is_ok), "{results:?}");
+    }
+}
+
+/// In the first seed, the election is shorter than a lease. In the second, the groups are unprotected by design.
+#[test]
+#[ignore = "cargo xtask test"]
+fn election_that_outlasts_the_rest_of_the_lease_and_loss_of_a_down_voter_are_no_violations() {
+    for (seed, kind) in [(10_601_001, "slow election"), (10_601_030, "omitted")] {
+        let results = run(seed, World::make_permanent_change, |_, _| {});
+        assert!(results.contains(&Ok(kind)) && results.iter().all(Result::is_ok), "{results:?}");
     }
 }
 
