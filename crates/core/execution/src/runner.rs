@@ -27,6 +27,7 @@
 //! * `arbitrated_leases`: the groups that run without quorum, to which the rules on generations do not apply.
 //! * `configuration`, `records`, `local_migration`: what the database says about this node.
 //! * `notes`: start notes, which record the parameters with which resources were started.
+//! * `established`: the saved list of the resources that are no newcomers.
 //! * `control`: the calls to one resource. `diagnosis`, `failed_checks`, `role_recovery`: what follows its failures.
 //! * `obstacles`: external causes that keep a resource from running here. `standby_checks`: finds them in advance.
 //! * `watchdog`: the deadline until which the watchdog may be fed.
@@ -45,6 +46,7 @@ mod diagnosis;
 mod effects;
 mod enforcement;
 mod enforcement_log;
+mod established;
 mod failed_checks;
 mod gates;
 mod groups;

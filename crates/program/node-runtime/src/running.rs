@@ -25,7 +25,7 @@
 //! * `lifetimes`: kernel lifetimes of virtual IPs, a second protection behind the gate.
 //! * `link_watch`: network interfaces that are down.
 //! * `storage`: the storage that programs on this node can write to.
-//! * `start_notes`: the start parameters of resources, saved for the next incarnation of the daemon.
+//! * `start_notes`: the start parameters and the established resources, saved for the next incarnation of the daemon.
 //! * `own_addresses`: this node's own addresses, which are never treated as virtual IPs.
 //! * `strays`: virtual IPs that were added to this node manually.
 //! * `virtual_ips`: the input of [`crate::tickle`].
@@ -359,8 +359,7 @@ fn ensure_runner(running: &Arc<LocalResources>, id: NodeId) {
         let mut runner = Runner::new(id, node.incarnation(), settings, clock::moment());
         let notes = start_notes::read(node);
         running.service_log.left_resources.get_or_init(|| !notes.is_empty());
-        runner.load_start_notes(notes);
-        runner.load_established_resources(start_notes::read_established(node));
+        runner.load_saved_state(notes, start_notes::read_established(node));
         inner.runner = Some(runner);
         *running.coordinator.lock() = Some(Coordinator::new(id, node.incarnation(), clock::moment()));
     }

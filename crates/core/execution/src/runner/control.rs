@@ -309,7 +309,7 @@ impl<'r> ResourceControl<'r> {
             });
             if self.local.phase().is_closed() {
                 // The previous incarnation ran it with other parameters.
-                self.local.established.remove(self.name);
+                self.local.established.remove(&self.local.name, self.name, self.outbox);
             }
         }
         if !self.local.may_run() {

@@ -19,12 +19,12 @@ pub enum Effect {
     /// Unregister a resource. No further calls are made for it.
     UnregisterResource(ResourceId),
     /// Save a start note: the resource may run with this configuration from now on. Write it before executing any later
-    /// effect, to storage that a reboot clears. The next incarnation loads it with [`Runner::load_start_notes`].
+    /// effect, to storage that a reboot clears. The next incarnation loads it with [`Runner::load_saved_state`].
     SaveStartNote(ResourceId, Box<StartNote>),
     /// Delete the start note, because the resource is confirmed stopped.
     DeleteStartNote(ResourceId),
     /// Save which resources of an open group are no newcomers, like a start note. An empty set deletes the record. The next
-    /// incarnation loads it with [`Runner::load_established_resources`].
+    /// incarnation loads it with [`Runner::load_saved_state`].
     SaveEstablishedResources(GroupName, BTreeSet<ResourceName>),
     /// Report that a resource's address was assigned to this node externally, although it does not own the group.
     StrayAddress(ResourceId, IpAddr),

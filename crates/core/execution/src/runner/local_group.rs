@@ -3,6 +3,7 @@
 use super::admission::{AdmissionEvent, Provenance};
 use super::effects::{Effect, Outbox};
 use super::enforcement_log::EnforcementLog;
+use super::established::EstablishedResources;
 use super::lifecycle::{GroupLifecycle, Phase, RunHistory};
 use super::local_resource::{LocalResource, PendingChange, resource_id};
 use super::observations::list_observations;
@@ -12,7 +13,6 @@ use model::desired::{ClusterSpec, GroupSpec, OnFail};
 use model::{GroupName, ResourceName};
 use planner::State;
 use resource_api::Verb;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The state of a group on this node.
@@ -23,9 +23,7 @@ pub(super) struct LocalGroup {
     pub(super) spec: Option<SharedGroupSpec>,
     pub(super) lifecycle: GroupLifecycle,
     pub(super) resources: ResourceMap,
-    /// The resources that are no newcomers, as saved by this or the previous incarnation. A stopped resource has no start
-    /// note, so a new daemon could not otherwise tell it from an added one. Empty if the group has only one resource.
-    pub(super) established: BTreeSet<ResourceName>,
+    pub(super) established: EstablishedResources,
     pub(super) primary: bool,
     /// The failures that are not in the database yet.
     pub(super) failures: Vec<ObservedFailure>,
@@ -66,7 +64,7 @@ impl LocalGroup {
             spec: None,
             lifecycle: GroupLifecycle::default(),
             resources: ResourceMap::default(),
-            established: BTreeSet::new(),
+            established: EstablishedResources::Unlisted,
             primary: false,
             failures: Vec::new(),
             changed_at_report: 0,
@@ -145,12 +143,7 @@ impl LocalGroup {
         let has_several = self.resources.len() > 1;
         let current = self.resources.iter().filter(|(_, it)| has_several && !it.admission.is_newcomer());
         let current: Vec<&ResourceName> = current.map(|(name, _)| name).collect();
-        if current.len() != self.established.len()
-            || current.iter().any(|name| !self.established.contains(*name))
-        {
-            self.established = current.into_iter().cloned().collect();
-            outbox.push(Effect::SaveEstablishedResources(self.name.clone(), self.established.clone()));
-        }
+        self.established.replace(&self.name, &current, outbox);
     }
 
     /// The resources that were added while the group ran. A restarted daemon also reports them before it has a lease to
@@ -185,9 +178,7 @@ impl LocalGroup {
     /// Closes the group, and discards what belongs to its ownership.
     pub(super) fn close(&mut self, outbox: &mut Outbox) {
         self.lifecycle.enter(Phase::Closed);
-        if !std::mem::take(&mut self.established).is_empty() {
-            outbox.push(Effect::SaveEstablishedResources(self.name.clone(), BTreeSet::new()));
-        }
+        self.established.replace(&self.name, &[], outbox);
         self.enforcement.clear_stop();
         self.resources.values_mut().for_each(|resource| resource.history = RunHistory::NotRun);
         self.primary = false;
@@ -239,10 +230,10 @@ impl LocalGroup {
 }
 
 /// How a resource is admitted when its group is found running.
-fn adoption_event(resource: &LocalResource, established: &BTreeSet<ResourceName>) -> AdmissionEvent {
-    let is_established = match established.is_empty() {
-        true => resource.has_unfinished_stop(),
-        false => established.contains(&resource.spec.name),
+fn adoption_event(resource: &LocalResource, established: &EstablishedResources) -> AdmissionEvent {
+    let is_established = match established {
+        EstablishedResources::Unlisted => resource.has_unfinished_stop(),
+        EstablishedResources::Listed(names) => names.contains(&resource.spec.name),
     };
     if is_established || resource.state().is_serving() {
         AdmissionEvent::JoinedGroup

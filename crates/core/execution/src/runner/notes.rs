@@ -6,6 +6,8 @@
 //!
 //! The note also has the [`Intent`], which no probe can find out: a program that flushes its data after SIGTERM still runs.
 
+use super::established::EstablishedResources;
+use super::local_group::LocalGroup;
 use super::local_resource::{LocalResource, PendingChange};
 use super::observations::ObservedRun;
 use crate::order::{InstanceReport, ResourceReport};
@@ -55,7 +57,7 @@ impl Intent {
     }
 }
 
-/// The notes that previous incarnations of the daemon have saved since boot.
+/// The notes and the established resources that previous incarnations of the daemon have saved since boot.
 #[derive(Debug, Default)]
 pub(super) struct InheritedNotes {
     /// The notes for which no local resource has been created yet.
@@ -63,13 +65,23 @@ pub(super) struct InheritedNotes {
     /// The groups of all notes.
     groups: BTreeSet<GroupName>,
     /// The established resources of the groups for which no local group has been created yet.
-    pub(super) established: BTreeMap<GroupName, BTreeSet<ResourceName>>,
+    established: BTreeMap<GroupName, BTreeSet<ResourceName>>,
 }
 
 impl InheritedNotes {
-    pub(super) fn new(notes: BTreeMap<ResourceId, StartNote>) -> Self {
+    pub(super) fn new(
+        notes: BTreeMap<ResourceId, StartNote>,
+        established: BTreeMap<GroupName, BTreeSet<ResourceName>>,
+    ) -> Self {
         let groups = notes.keys().map(|id| id.group.clone()).collect();
-        Self { groups, unmatched: notes, established: BTreeMap::new() }
+        Self { groups, unmatched: notes, established }
+    }
+
+    /// Gives a group its established resources, on the first call for that group.
+    pub(super) fn hand_over_established(&mut self, local: &mut LocalGroup) {
+        if let Some(names) = self.established.remove(&local.name) {
+            local.established = EstablishedResources::new(names);
+        }
     }
 
     pub(super) fn had_note(&self, group: &GroupName) -> bool {

@@ -190,10 +190,13 @@ impl Runner {
         // A stray copy beside the real owner must stop at once.
         let is_owned = self.ownerships.is_held(group);
         // Until the first lease of a new daemon, a removed resource has only its start note, and may depend on any other.
-        let unprobed = self.notes.find_unmatched_in(group).cloned();
+        if is_owned && let Some(removed) = self.notes.find_unmatched_in(group) {
+            return Err(OrderError::InvalidState(format!(
+                "{group}/{removed} was removed and has not been probed yet; it may depend on {group}/{name}"
+            )));
+        }
         let mut control = self.require_control(group, name)?;
-        let dependent = find_removed_dependent(&control.local.resources, name).or(unprobed.as_ref());
-        if is_owned && let Some(dependent) = dependent {
+        if is_owned && let Some(dependent) = find_removed_dependent(&control.local.resources, name) {
             return Err(OrderError::InvalidState(format!(
                 "{group}/{dependent} must stop before {group}/{name}"
             )));

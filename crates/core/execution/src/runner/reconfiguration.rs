@@ -18,15 +18,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Runner {
-    /// Loads the notes that previous incarnations saved since boot. Call it before any [`Runner::apply_revision`].
-    pub fn load_start_notes(&mut self, notes: BTreeMap<ResourceId, StartNote>) {
+    /// Loads the start notes and the established resources that previous incarnations saved since boot. Call it before
+    /// any [`Runner::apply_revision`].
+    pub fn load_saved_state(
+        &mut self,
+        notes: BTreeMap<ResourceId, StartNote>,
+        established: BTreeMap<GroupName, BTreeSet<ResourceName>>,
+    ) {
         notes.iter().for_each(|(id, note)| self.groups.index_resource(&id.group, &note.spec.kind));
-        self.notes = InheritedNotes::new(notes);
-    }
-
-    /// Loads what [`Effect::SaveEstablishedResources`] has saved since boot. Call it directly after [`Self::load_start_notes`].
-    pub fn load_established_resources(&mut self, established: BTreeMap<GroupName, BTreeSet<ResourceName>>) {
-        self.notes.established = established;
+        self.notes = InheritedNotes::new(notes, established);
     }
 
     pub(super) fn save_established(&mut self, group: &GroupName) {
@@ -51,7 +51,7 @@ impl Runner {
         }
         for group in groups {
             let local = self.groups.get_or_insert(&group);
-            local.established.extend(self.notes.established.remove(&group).into_iter().flatten());
+            self.notes.hand_over_established(local);
             set_orphan_dependencies(&mut local.resources, group);
         }
     }
@@ -81,7 +81,7 @@ impl Runner {
         spec.resources.iter().for_each(|item| self.groups.index_resource(&spec.name, &item.kind));
         let local = self.groups.get_or_insert(&spec.name);
         local.spec = Some(spec.clone());
-        local.established.extend(self.notes.established.remove(&spec.name).into_iter().flatten());
+        self.notes.hand_over_established(local);
         local.is_stop_order_outdated = true;
         let mut unknown = Vec::new();
         for item in &spec.resources {

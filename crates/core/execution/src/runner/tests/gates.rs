@@ -86,7 +86,7 @@ fn new_group_does_not_remove_the_gate_when_it_is_closed_first() {
 fn resource_that_was_found_failed_is_stopped_before_a_gate_error_releases_its_group() {
     let spec = spec(&[("disk", "dummy"), ("ip", "ip-address")]);
     let mut node = TestNode::restarted();
-    node.runner.load_start_notes(TestNode::running(&spec).notes);
+    node.runner.load_saved_state(TestNode::running(&spec).notes, BTreeMap::new());
     node.apply_ownership(2, &spec, Some(1));
     assert_eq!(node.finish_call(&Outcome::failed(Failure::Generic, "read-only")), "probe disk");
     assert_eq!(node.finish_call(&Outcome::running()), "probe ip");

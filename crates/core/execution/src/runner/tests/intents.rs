@@ -10,9 +10,8 @@ fn app() -> ResourceId {
 fn restart_daemon(previous: TestNode, spec: &ClusterSpec, generation: Option<u64>) -> TestNode {
     let mut node = TestNode::restarted();
     node.notes = previous.notes;
-    node.runner.load_start_notes(node.notes.clone());
     node.established = previous.established;
-    node.runner.load_established_resources(node.established.clone());
+    node.runner.load_saved_state(node.notes.clone(), node.established.clone());
     node.apply_ownership(2, spec, generation);
     node
 }
@@ -182,6 +181,17 @@ fn resource_that_does_not_run_is_a_newcomer_after_a_restart_only_if_it_was_added
 }
 
 #[test]
+fn resource_that_was_changed_between_two_restarts_is_a_newcomer() {
+    let before = spec(&[("ip", "ip-address"), ("app", "process")]);
+    let mut after = before.clone();
+    after.groups[0].resources[1].parameters.insert("command".to_owned(), Value::Text("/bin/new".to_owned()));
+    let mut node = restart_daemon(TestNode::running(&before), &after, Some(1));
+    assert_eq!(node.finish_call(&Outcome::running()), "probe ip");
+    assert_eq!(node.finish_call(&Outcome::not_running()), "probe app");
+    assert!(is_newcomer_after_restart(node, &after));
+}
+
+#[test]
 fn established_resources_are_deleted_when_the_group_closes() {
     let spec = spec(&[("ip", "ip-address"), ("app", "process")]);
     let mut node = TestNode::running(&spec);
@@ -210,7 +220,7 @@ fn dependency_of_a_removed_resource_does_not_stop_before_the_first_lease() {
     let mut node = restart_daemon(previous, &without_app, Some(1));
     assert_eq!(node.finish_call(&Outcome::running()), "probe db");
     let refusal = node.order(Action::Stop, Some("db"), 1).unwrap_err().to_string();
-    assert!(refusal.contains("web/app must stop before web/db"), "{refusal}");
+    assert!(refusal.contains("web/app was removed and has not been probed yet"), "{refusal}");
     node.heartbeat(2);
     assert_eq!(node.finish_call(&Outcome::not_running()), "probe app");
     node.order(Action::Stop, Some("db"), 1).unwrap();

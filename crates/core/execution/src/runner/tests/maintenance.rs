@@ -28,7 +28,7 @@ fn deadline(node: &TestNode) -> Moment {
 /// A new daemon whose predecessor had started the group.
 fn successor(spec: &ClusterSpec, state: &ClusterState) -> TestNode {
     let mut node = TestNode::restarted();
-    node.runner.load_start_notes(TestNode::running(spec).notes);
+    node.runner.load_saved_state(TestNode::running(spec).notes, BTreeMap::new());
     node.apply_database(state);
     node
 }

@@ -21,7 +21,7 @@ fn restarted_daemon_probes_with_start_parameters() {
     after.groups[0].resources[0].parameters.clone_from(&new);
     let mut node = TestNode::restarted();
     node.notes = notes(&before);
-    node.runner.load_start_notes(node.notes.clone());
+    node.runner.load_saved_state(node.notes.clone(), BTreeMap::new());
     node.apply_ownership(2, &after, Some(1));
     assert!(node.registered[&id()].parameters.is_empty());
     node.heartbeat(2);
@@ -39,7 +39,7 @@ fn rejected_probe_does_not_mark_started_resource_as_stopped() {
     let rejection = Outcome::failed(Failure::Arguments, "/urs is not a directory");
     for (notes, state) in [(notes(&spec), State::Failed), (BTreeMap::new(), State::Offline)] {
         let mut node = TestNode::restarted();
-        node.runner.load_start_notes(notes);
+        node.runner.load_saved_state(notes, BTreeMap::new());
         node.apply_ownership(2, &spec, Some(1));
         assert_eq!(node.finish_call(&rejection), "probe d");
         assert_eq!(node.state("d"), state);
@@ -55,7 +55,7 @@ fn restarted_daemon_reports_an_added_resource_before_its_first_lease() {
     };
     for (probe, expected) in [(Outcome::running(), vec![resource("x")]), (Outcome::not_running(), vec![])] {
         let mut node = TestNode::restarted();
-        node.runner.load_start_notes(notes(&spec(&[("d", "dummy")])));
+        node.runner.load_saved_state(notes(&spec(&[("d", "dummy")])), BTreeMap::new());
         node.apply_ownership(2, &spec(&[("d", "dummy"), ("x", "dummy")]), Some(1));
         assert_eq!(node.finish_call(&probe), "probe d");
         assert_eq!(node.finish_call(&missing_agent), "probe x");
@@ -69,7 +69,7 @@ fn restarted_daemon_reports_an_added_resource_before_its_first_lease() {
 fn removed_resource_is_found_and_stopped_by_next_incarnation() {
     let mut node = TestNode::restarted();
     node.notes = notes(&spec(&[("d", "dummy")]));
-    node.runner.load_start_notes(node.notes.clone());
+    node.runner.load_saved_state(node.notes.clone(), BTreeMap::new());
     node.apply_ownership(2, &ClusterSpec::default(), None);
     assert!(node.calls.is_empty(), "the local database may be out of date");
     node.heartbeat(2);
@@ -81,7 +81,7 @@ fn removed_resource_is_found_and_stopped_by_next_incarnation() {
 #[test]
 fn removed_resource_is_reported_as_unknown_until_it_is_probed() {
     let mut node = TestNode::restarted();
-    node.runner.load_start_notes(notes(&spec(&[("d", "dummy")])));
+    node.runner.load_saved_state(notes(&spec(&[("d", "dummy")])), BTreeMap::new());
     node.apply_ownership(2, &ClusterSpec::default(), Some(1));
     assert_eq!(node.state("d"), State::Unknown, "the leader would give its address to another group");
 }
@@ -89,7 +89,7 @@ fn removed_resource_is_reported_as_unknown_until_it_is_probed() {
 #[test]
 fn new_resource_does_not_adopt_or_start_what_a_removed_one_still_runs() {
     let mut node = TestNode::restarted();
-    node.runner.load_start_notes(notes(&spec(&[("old", "systemd:nginx")])));
+    node.runner.load_saved_state(notes(&spec(&[("old", "systemd:nginx")])), BTreeMap::new());
     node.apply_ownership(2, &spec(&[("new", "systemd:nginx.service")]), Some(1));
     assert_eq!(node.finish_call(&Outcome::running()), "probe new");
     assert_eq!(node.state("new"), State::Offline);
@@ -103,7 +103,7 @@ fn removed_resource_is_reported_and_covered_by_the_watchdog_during_its_probe() {
     let mut before = spec(&[("d", "dummy")]);
     before.groups[0].resources[0].exclusive = Exclusive::Process;
     let mut node = TestNode::restarted();
-    node.runner.load_start_notes(notes(&before));
+    node.runner.load_saved_state(notes(&before), BTreeMap::new());
     node.apply_ownership(2, &ClusterSpec::default(), None);
     assert_eq!(node.runner.watchdog_deadline(&Default::default()), WatchdogDeadline::UNKNOWN);
     node.heartbeat(2);

@@ -126,7 +126,7 @@ fn restarted_daemon_probes_removed_resources_before_confirming() {
     let (before, after) =
         (spec(&[("ip", "ip-address"), ("disk", "physical-disk")]), spec(&[("ip", "ip-address")]));
     let mut node = TestNode::restarted();
-    node.runner.load_start_notes(TestNode::running(&before).notes);
+    node.runner.load_saved_state(TestNode::running(&before).notes, BTreeMap::new());
     node.apply_database(&database(3, &after, &before));
     assert_eq!(node.finish_call(&Outcome::running()), "probe ip");
     for _ in 0..2 {
@@ -157,7 +157,7 @@ fn restarted_daemon_renews_gate_declared_or_dropped_after_start() {
     let open = with_exclusive(&gated, Exclusive::None);
     for (started_as, configured) in [(&open, &gated), (&gated, &open)] {
         let mut node = TestNode::restarted();
-        node.runner.load_start_notes(TestNode::running(started_as).notes);
+        node.runner.load_saved_state(TestNode::running(started_as).notes, BTreeMap::new());
         node.apply_ownership(3, configured, Some(1));
         node.finish_call(&Outcome::running());
         assert!(node.renews(&address_gate()));

@@ -183,8 +183,8 @@ impl World {
         let daemon = &mut self.daemons[node];
         daemon.runner = Runner::new(id(node), incarnation_id(incarnation), settings, now);
         daemon.coordinator = Coordinator::new(id(node), incarnation_id(incarnation << 16), now);
-        daemon.runner.load_start_notes(self.machines[node].start_notes.clone());
-        daemon.runner.load_established_resources(self.machines[node].established.clone());
+        let machine = &self.machines[node];
+        daemon.runner.load_saved_state(machine.start_notes.clone(), machine.established.clone());
         daemon.last_tick = now;
         self.start_monitor(node);
         self.schedule_first_scan(node);
