@@ -117,6 +117,21 @@ fn start_that_is_read_after_the_daemon_has_exited_is_dropped() {
     });
 }
 
+/// The supervision loop of PostgreSQL runs in the watcher. Beside that of the next monitor, it would start a second server.
+#[test]
+fn monitor_without_daemon_stops_watching_while_it_keeps_the_deadline() {
+    let script = Arc::new(Script::default());
+    with_monitor(registry(&script), async |mut daemon| {
+        daemon.open("a", "scripted", Checks::default()).await;
+        daemon.send(&lease(u64::MAX)).await;
+        daemon.send(&ToMonitor::Watch { id: id("a"), on: true }).await;
+        script.wait_for_watchers(1).await;
+        drop(daemon);
+        script.wait_for_watchers(0).await;
+        assert!(!script.log().contains("+offline"), "{}", script.log());
+    });
+}
+
 #[test]
 fn renewal_of_all_groups_replaces_their_deadline() {
     with_monitor(registry(&Arc::new(Script::default())), async |mut daemon| {

@@ -16,6 +16,8 @@ pub(super) struct Script {
     pub(super) broken: Mutex<bool>,
     /// Simulates a kernel notification.
     pub(super) changed: Notify,
+    /// Each future that waits for a notification holds a clone.
+    watchers: Arc<()>,
     /// The start (`+verb`) and end (`-verb`) of each call.
     pub(super) log: Mutex<Vec<String>>,
 }
@@ -27,17 +29,27 @@ impl Script {
 
     /// Waits until a call of this verb has started.
     pub(super) async fn wait_for_start(&self, verb: Verb) {
-        let began = async {
-            while !self.log().contains(&format!("+{verb}")) {
-                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-            }
-        };
-        tokio::time::timeout(super::client::TEST_TIMEOUT, began).await.expect("the call starts");
+        wait_until("the call starts", || self.log().contains(&format!("+{verb}"))).await;
+    }
+
+    /// Waits until this many futures wait for a notification.
+    pub(super) async fn wait_for_watchers(&self, count: usize) {
+        wait_until("the number of watchers is reached", || Arc::strong_count(&self.watchers) - 1 == count)
+            .await;
     }
 
     fn record(&self, sign: char, verb: Verb) {
         self.log.lock().push(format!("{sign}{verb}"));
     }
+}
+
+async fn wait_until(expectation: &str, is_met: impl Fn() -> bool) {
+    let polling = async {
+        while !is_met() {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(super::client::TEST_TIMEOUT, polling).await.expect(expectation);
 }
 
 pub(super) struct ScriptedType(pub(super) Arc<Script>);
@@ -90,6 +102,7 @@ impl Resource for ScriptedResource {
 
     fn changed(self: Arc<Self>) -> Future<Outcome> {
         Box::pin(async move {
+            let _watcher = self.0.watchers.clone();
             self.0.changed.notified().await;
             Outcome::not_running()
         })

@@ -83,6 +83,14 @@ pub(super) struct Resource {
     pub(super) supervision: Supervision,
 }
 
+impl Resource {
+    /// As in the real monitor, health checks and the supervision loop run only while the daemon watches the resource, so
+    /// never in an orphan. A promotion runs the loop's steps itself.
+    fn is_supervised(&self) -> bool {
+        self.is_healthy.is_some() || self.operation.as_ref().is_some_and(|it| it.call.verb == Verb::Promote)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Monitor {
     pub(super) stalled_until_us: u64,
@@ -340,9 +348,8 @@ impl World {
             return;
         }
         let resources = self.monitor(node, monitor).resources.iter();
-        let is_stepped = |it: &Resource| it.is_healthy.is_some() || it.asset.kind == Kind::Replicated;
         let stepped: Vec<_> =
-            resources.filter(|(_, it)| is_stepped(it)).map(|(id, it)| (id.clone(), it.asset)).collect();
+            resources.filter(|(_, it)| it.is_supervised()).map(|(id, it)| (id.clone(), it.asset)).collect();
         for (id, asset) in stepped {
             if asset.kind == Kind::Replicated {
                 self.supervise_replica(node, monitor, &id, asset);

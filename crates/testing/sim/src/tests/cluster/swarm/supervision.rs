@@ -160,7 +160,7 @@ impl World {
                 }
                 Instruction::Act(action) => {
                     if !matches!(action, Action::MarkReady | Action::Confirm | Action::Clone { .. }) {
-                        self.log(node, || format!("{asset}: {action:?}"));
+                        self.log(node, || format!("{asset}: {action:?} by monitor {}", instance.monitor));
                     }
                     supervisor.record_effect(cx, &action, self.perform_action(node, asset, view, &action));
                     if action == Action::BecomePrimary {
