@@ -185,7 +185,7 @@ fn agents_conntrackd_promotes_one_instance_and_another_after_node_loss() {
         prepare: r#"
 cat >/srv/conntrackd.conf <<END
 Sync {
-  Mode FTFW { }
+  Mode NOTRACK { }
   Multicast {
     IPv4_address 225.0.0.50
     Group 3780

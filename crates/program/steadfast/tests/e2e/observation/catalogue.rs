@@ -151,6 +151,16 @@ impl<'c> Deployment<'c> {
         });
     }
 
+    /// The status does not show a service's own replication. A takeover could hide a standby that receives nothing.
+    fn wait_until_copied(&self, owner: Node<'_>) {
+        self.run_stage(self.client, "change");
+        for standby in self.nodes.into_iter().filter(|node| node.name() != owner.name()) {
+            eventually(&format!("{} to receive the state", standby.name()), || {
+                standby.try_sh(&self.stage_command("copied")).code == Some(0)
+            });
+        }
+    }
+
     /// Waits until the virtual IP is on another node than `previous`, and returns that node.
     fn wait_for_owner(&self, observer: Node<'_>, previous: &str) -> Node<'c> {
         let name = wait_for_within(SLOW_TIMEOUT, "an owner", || {
@@ -266,7 +276,9 @@ impl<'c> Deployment<'c> {
         self.accept_state();
         let owner = self.check_move();
         self.wait_until_settled();
+        self.wait_until_copied(owner);
         let lost = self.check_hang(owner);
+        self.wait_until_copied(lost);
         lost.host().kill().unwrap();
         self.check_takeover(lost);
 
@@ -278,6 +290,7 @@ impl<'c> Deployment<'c> {
             Layout::Ungated => assert_eq!(takeover_ms(lost), None),
             _ => wait_until_gated(lost),
         }
+        self.wait_until_copied(owner);
         signal(owner, "STOP", &["monitor", "run"]);
         self.check_takeover(owner);
     }

@@ -6,6 +6,8 @@
 #   share    on the first node, after the recipe
 #   connect  on the client's host, once the group is online
 #   served   on the client's host, in addition to the recipe's request
+#   change   on the client's host, to change the state that the service copies to its standbys
+#   copied   on a standby; fails until it has that state
 #   request  on the client's host, while the service hangs
 set -eu
 stage=$1 recipe=$2
@@ -79,6 +81,13 @@ while connection.send(b"x") and connection.recv(1):
     rm -f /run/echoed
     sleep 0.5
     test -e /run/echoed
+    ;;
+"change:A NAT firewall")
+    curl -sf -m 10 --noproxy '*' -o /dev/null -w '%{local_port}' http://10.99.1.4:8000/ >/srv/shared/port
+    ;;
+"copied:A NAT firewall")
+    conntrackd -e | grep -q ' dport=7000 '
+    conntrackd -e | grep -q " sport=$(cat /srv/shared/port) dport=8000 "
     ;;
 share:OpenVPN)
     cp /etc/openvpn/server/server.crt /etc/openvpn/server/client.* /srv/shared
