@@ -86,7 +86,7 @@ fn main() -> ExitCode {
         ("kernels", packages) => kernels(packages),
         ("selinux", []) => packages::test_selinux(),
         ("fuzz", rest) => fuzz(rest),
-        ("tidy", []) => cargo::run(&["test", "--package", "xtask"]),
+        ("tidy", []) => tidy(),
         ("help" | "--help" | "-h", _) => {
             print!("{USAGE}");
             return ExitCode::SUCCESS;
@@ -118,6 +118,12 @@ fn test(args: &[&str]) -> Result<(), Failure> {
         Some(distribution) => suite::run_on(distribution, tier, args),
         None => suite::run(tier, args),
     }
+}
+
+/// Checks the project's rules. The licence check reads the dependencies' manifests, and does not download them.
+fn tidy() -> Result<(), Failure> {
+    cargo::run(&["fetch", "--quiet", "--locked"])?;
+    cargo::run(&["test", "--package", "xtask"])
 }
 
 /// Parses the arguments of a task whose only option is `--distribution`.
