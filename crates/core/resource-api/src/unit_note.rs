@@ -1,10 +1,11 @@
-//! The note that the monitor leaves for the daemon about a systemd service that is not in its gated slice, or about
-//! the server of an agent that may run outside its gated cgroup.
+//! The note that the monitor leaves for the daemon about a systemd service or the server of an agent, which may run
+//! outside its gated cgroup.
 //!
 //! It is a file in the monitors' runtime directory, so it outlives both processes but not a reboot.
 
 use crate::ResourceId;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// The location of a service's processes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,18 +17,25 @@ pub enum UnitNote {
     Adopted(String),
     /// The server of an agent is stopped, or runs in the resource's cgroup.
     ConfinedAgent,
+    /// The service is stopped or runs in its slice, and systemd would start it there.
+    ConfinedUnit,
 }
 
 const SOCKET_ACTIVATED: &str = "socket-activated";
 const CONFINED_AGENT: &str = "confined-agent";
+const CONFINED_UNIT: &str = "confined-unit";
 
 impl UnitNote {
+    /// The interval at which the daemon reads the notes.
+    pub const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+
     /// The content of its file.
     pub fn as_str(&self) -> &str {
         match self {
             Self::SocketActivated => SOCKET_ACTIVATED,
             Self::Adopted(cgroup) => cgroup,
             Self::ConfinedAgent => CONFINED_AGENT,
+            Self::ConfinedUnit => CONFINED_UNIT,
         }
     }
 
@@ -36,6 +44,7 @@ impl UnitNote {
         match text {
             SOCKET_ACTIVATED => Some(Self::SocketActivated),
             CONFINED_AGENT => Some(Self::ConfinedAgent),
+            CONFINED_UNIT => Some(Self::ConfinedUnit),
             _ => {
                 (text.starts_with('/') && text.ends_with(".service")).then(|| Self::Adopted(text.to_owned()))
             }

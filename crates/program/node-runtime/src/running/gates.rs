@@ -410,7 +410,7 @@ impl Gates {
 }
 
 /// The interval at which the gate's coverage is checked.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = resource_api::unit_note::UnitNote::SCAN_INTERVAL;
 
 /// The interval while the database has outdated capabilities for this node, which can keep groups from starting.
 const REPORT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -450,10 +450,8 @@ pub async fn maintain_gates(running: Arc<LocalResources>) {
         });
         let state = node.last_known_runtime_state();
         if let Some(units) = &mut running.lock().gates.units {
-            units.scan(services.unwrap_or_default());
-            if let Ok(state) = state {
-                units.scan_agents(&state.spec);
-            }
+            let groups = state.as_ref().map_or(&[][..], |state| &state.spec.groups);
+            units.scan(groups, services.unwrap_or_default());
         }
         let interval = if report_capabilities(&running).await { POLL_INTERVAL } else { REPORT_RETRY_DELAY };
         tokio::select! {

@@ -4,8 +4,8 @@
 //! cannot be moved there, because its sockets belong to the cgroup in which they were created. So that cgroup gets a
 //! second gate with the same deadline, until the service stops.
 
-use execution::protection::needs_confirmation;
-use model::desired::ClusterSpec;
+use execution::protection::{needs_confirmation, service_unit};
+use model::desired::GroupSpec;
 use resource_api::ResourceId;
 use resource_api::unit_note::UnitNote;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ pub(super) struct Units {
     /// The directory of the monitor's notes.
     run_dir: PathBuf,
     adopted: BTreeMap<ResourceId, Adopted>,
-    /// The running services and the confirmed agents that are behind a gate, as `GROUP/RESOURCE`.
+    /// The services and agents that run or would start behind a gate, as `GROUP/RESOURCE`.
     pub(super) covered: BTreeSet<String>,
     /// The running services that a socket starts.
     pub(super) socket_activated: BTreeSet<String>,
@@ -101,11 +101,14 @@ impl Units {
         Ok(note)
     }
 
-    /// Determines which of these running services, each with the name of its unit, are behind a gate.
-    pub(super) fn scan(&mut self, services: Vec<(ResourceId, String)>) {
+    /// Determines which services and agents of `groups` are behind a gate. `online` has the running services, each with
+    /// the name of its unit. Their cgroups override the notes.
+    pub(super) fn scan(&mut self, groups: &[GroupSpec], online: Vec<(ResourceId, String)>) {
         self.covered.clear();
         self.socket_activated.clear();
-        for (id, unit) in services {
+        self.scan_confirmations(groups);
+        for (id, unit) in online {
+            self.covered.remove(&id.to_string());
             let is_in_slice = self.slice(&id).join(unit).is_dir();
             // A service whose note is unreadable is not known to be covered.
             let Ok(note) = self.read_note(&id) else { continue };
@@ -117,13 +120,18 @@ impl Units {
         }
     }
 
-    /// Adds the agents for which the monitor has confirmed that no server runs outside the resource's cgroup. Stopped
-    /// ones are included, so that the gate counts from the moment at which they start.
-    pub(super) fn scan_agents(&mut self, spec: &ClusterSpec) {
-        for group in &spec.groups {
-            for resource in group.resources.iter().filter(|resource| needs_confirmation(resource)) {
+    /// Adds the resources for which the monitor has confirmed that nothing runs outside their cgroups. Stopped ones are
+    /// included, so that the gate also counts if the node is lost while they start, stop or have failed.
+    fn scan_confirmations(&mut self, groups: &[GroupSpec]) {
+        for group in groups {
+            for resource in &group.resources {
+                let confirmation = match () {
+                    () if needs_confirmation(resource) => UnitNote::ConfinedAgent,
+                    () if service_unit(&resource.kind).is_some() => UnitNote::ConfinedUnit,
+                    () => continue,
+                };
                 let id = ResourceId { group: group.name.clone(), resource: resource.name.clone() };
-                if matches!(self.read_note(&id), Ok(Some(UnitNote::ConfinedAgent))) {
+                if self.read_note(&id).is_ok_and(|note| note == Some(confirmation)) {
                     self.covered.insert(id.to_string());
                 }
             }
@@ -144,12 +152,12 @@ mod tests {
         std::fs::create_dir_all(dir.path().join("units")).unwrap();
         std::fs::write(UnitNote::path(dir.path(), &id), note).unwrap();
         let services = || vec![(id.clone(), "haproxy.service".to_owned())];
-        units.scan(services());
+        units.scan(&[], services());
         if let Some(adopted) = units.adopted(&id) {
             adopted.is_gated = true;
             assert!(units.covered.is_empty(), "the service must not count as covered before its gate is set");
         }
-        units.scan(services());
+        units.scan(&[], services());
         (units.covered.len(), units.socket_activated.len())
     }
 
@@ -165,13 +173,34 @@ mod tests {
     }
 
     #[test]
+    fn stopped_service_is_covered_by_its_note_and_running_service_by_its_cgroup() {
+        let dir = tempfile::tempdir().unwrap();
+        let id = ResourceId { group: "web".parse().unwrap(), resource: "proxy".parse().unwrap() };
+        let resource =
+            serde_json::json!({"name": "proxy", "type": "systemd:haproxy", "exclusive": "process"});
+        let groups =
+            [serde_json::from_value(serde_json::json!({"name": "web", "resources": [resource]})).unwrap()];
+        let mut units = Units::new(dir.path(), dir.path().to_owned(), dir.path());
+        std::fs::create_dir_all(dir.path().join("units")).unwrap();
+        for note in
+            ["", "socket-activated", "/system.slice/haproxy.service", "confined-agent", "confined-unit"]
+        {
+            std::fs::write(UnitNote::path(dir.path(), &id), note).unwrap();
+            units.scan(&groups, Vec::new());
+            assert_eq!(units.covered.contains("web/proxy"), note == "confined-unit", "{note}");
+        }
+        units.scan(&groups, vec![(id, "haproxy.service".to_owned())]);
+        assert!(units.covered.is_empty(), "the service runs outside its slice");
+    }
+
+    #[test]
     fn service_with_an_unreadable_note_is_not_covered() {
         let dir = tempfile::tempdir().unwrap();
         let id = ResourceId { group: "web".parse().unwrap(), resource: "proxy".parse().unwrap() };
         let mut units = Units::new(dir.path(), dir.path().to_owned(), dir.path());
         std::fs::create_dir_all(units.slice(&id).join("haproxy.service")).unwrap();
         std::fs::create_dir_all(UnitNote::path(dir.path(), &id)).unwrap();
-        units.scan(vec![(id, "haproxy.service".to_owned())]);
+        units.scan(&[], vec![(id, "haproxy.service".to_owned())]);
         assert!(units.covered.is_empty());
     }
 }

@@ -4,6 +4,7 @@
 //! * [`bus`] is the client for systemd's private socket, which works without a message bus.
 //! * [`degradation`] finds the problems of a unit that runs.
 //! * [`journal`] reads the output of a unit that has failed.
+//! * [`note`] tells the daemon whether the lease gate covers a service.
 //! * [`restarts`] reports the time for which a unit was down during a restart by systemd.
 //! * [`service`] turns verbs into jobs and waits for their completion. [`watch`] follows its unit.
 //! * [`shutdown_order`] keeps systemd from stopping a unit before the cluster has moved it.
@@ -18,6 +19,7 @@
 mod bus;
 mod degradation;
 mod journal;
+mod note;
 mod permission;
 mod restarts;
 mod service;

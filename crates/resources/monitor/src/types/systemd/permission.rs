@@ -4,8 +4,8 @@
 //! node and does not survive a reboot. A unit that is enabled or wanted by another unit therefore does not start on a
 //! standby node. systemd is reloaded when the drop-in is added or removed, not when the resource starts or stops.
 
+use super::note::NoteFile;
 use resource_api::ResourceId;
-use resource_api::unit_note::UnitNote;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,16 +25,15 @@ const DEFAULT_UNIT_DIR: &str = "/etc/systemd/system";
 pub(super) type InstalledSlice = Arc<tokio::sync::Mutex<Option<String>>>;
 
 /// The start permission of one unit.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct StartPermission {
     unit: String,
     /// The slice in which the lease gate covers it.
     pub(super) slice: String,
     pub(super) installed_slice: InstalledSlice,
-    /// The file of its [`UnitNote`].
-    note: PathBuf,
+    pub(super) note: NoteFile,
     /// The drop-in, once it has been written.
-    drop_in: Arc<OnceLock<PathBuf>>,
+    drop_in: OnceLock<PathBuf>,
 }
 
 impl StartPermission {
@@ -43,31 +42,9 @@ impl StartPermission {
             unit: unit.to_owned(),
             slice: id.slice_name(),
             installed_slice,
-            note: UnitNote::path(run_dir, id),
-            drop_in: Arc::default(),
+            note: NoteFile::new(id, run_dir),
+            drop_in: OnceLock::new(),
         }
-    }
-
-    /// Records for the daemon why a service is not in its slice, if so. `cgroup` is empty if it does not run.
-    ///
-    /// Call this only once systemd has loaded the drop-in: a gate on the current cgroup is sufficient only if the next
-    /// start puts the service into its slice.
-    pub(super) fn write_note(&self, triggers: &[String], cgroup: &str) -> io::Result<()> {
-        let note = match () {
-            () if is_socket_activated(triggers) => UnitNote::SocketActivated,
-            () if !cgroup.is_empty() && !cgroup.contains(&self.slice) => UnitNote::Adopted(cgroup.into()),
-            () => {
-                self.remove_note();
-                return Ok(());
-            }
-        };
-        self.note.parent().map_or(Ok(()), fs::create_dir_all)?;
-        file_store::write_unsynced(&self.note, note.as_str())
-    }
-
-    pub(super) fn remove_note(&self) {
-        // The file may not exist.
-        let _ = fs::remove_file(&self.note);
     }
 
     fn condition_file(&self) -> PathBuf {
@@ -130,7 +107,7 @@ impl StartPermission {
     pub(super) fn remove_drop_in(&self, dirs: &[String]) -> bool {
         // Without the drop-in, a permission that remains has no effect.
         let _ = self.revoke();
-        self.remove_note();
+        self.note.remove();
         let path = self.drop_in_path(dirs);
         let removed = fs::remove_file(&path).is_ok();
         if let Some(dir) = path.parent() {
@@ -141,6 +118,6 @@ impl StartPermission {
     }
 }
 
-fn is_socket_activated(triggers: &[String]) -> bool {
+pub(super) fn is_socket_activated(triggers: &[String]) -> bool {
     triggers.iter().any(|trigger| trigger.ends_with(".socket"))
 }

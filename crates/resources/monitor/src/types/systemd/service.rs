@@ -105,18 +105,10 @@ impl Service {
         match granted.and_then(|()| permission.install_drop_in(&dirs, &triggers, &after)) {
             Ok(is_changed) => {
                 self.load_drop_in(&watch, is_changed).await.map_err(refused)?;
-                let cgroup: String =
-                    watch.optional_property(SERVICE, "ControlGroup").await.map_err(refused)?;
-                if let Err(error) = permission.write_note(&triggers, &cgroup) {
-                    tracing::warn!(
-                        unit = self.unit,
-                        %error,
-                        "cannot record the cgroup of the unit; it has no gate until it restarts"
-                    );
-                }
+                permission.note.write(&watch).await.map_err(refused)?;
             }
             Err(error) => {
-                permission.remove_note();
+                permission.note.remove();
                 tracing::warn!(
                     unit = self.unit,
                     %error,
@@ -153,9 +145,15 @@ impl Service {
         Ok(())
     }
 
-    fn grant_permission(&self) -> Result<(), UnitError> {
-        let granted = self.permission.as_ref().map_or(Ok(()), StartPermission::grant);
-        granted.map_err(|error| {
+    async fn verify_confinement(&self, watch: &UnitWatch) -> Result<(), UnitError> {
+        let Some(permission) = &self.permission else { return Ok(()) };
+        permission.note.verify_confinement(watch).await.map_err(|error| self.classify_error(error))
+    }
+
+    async fn grant_permission(&self, watch: &UnitWatch) -> Result<(), UnitError> {
+        let Some(permission) = &self.permission else { return Ok(()) };
+        permission.note.prepare_start(watch).await.map_err(|error| self.classify_error(error))?;
+        permission.grant().map_err(|error| {
             let why = format!("cannot write the start permission file of {}: {error}", self.unit);
             UnitError::Refused(Outcome::failed(Failure::Generic, why))
         })
@@ -230,6 +228,7 @@ impl Service {
         };
         if is_running && (verb != Verb::LooksAlive || degradation::starts_job(&self.unit)) {
             let (watch, previous) = (self.watch_unit().await?, self.problem.lock().clone());
+            self.verify_confinement(&watch).await?;
             let problem = degradation::find_problem(&watch, previous).await;
             *self.problem.lock() = problem.map_err(|error| self.classify_error(error))?;
         }
@@ -350,7 +349,7 @@ impl Service {
             // A start would wait until systemd's own restart is due (`RestartSec=`).
             self.run_job(&mut watch, "StopUnit").await?;
         }
-        self.grant_permission()?;
+        self.grant_permission(&watch).await?;
         let began = SystemTime::now();
         let result = self.run_job(&mut watch, "StartUnit").await;
         let state = self.wait_until_settled(&mut watch).await;
@@ -472,6 +471,7 @@ impl Service {
                 self.restarts.report(&self.unit, known.as_ref(), &latest);
                 (known, deadline) = (Some(latest), None);
                 cached.set(Outcome::running());
+                self.verify_confinement(&watch).await?;
                 watch.next_signal().await?;
                 continue;
             }
@@ -552,7 +552,7 @@ impl Resource for Service {
             let mut installed = permission.installed_slice.lock().await;
             if installed.as_ref().is_some_and(|slice| *slice != permission.slice) {
                 // The drop-in belongs to the resource that manages the unit now.
-                return permission.remove_note();
+                return permission.note.remove();
             }
             *installed = None;
             let Ok(connection) = self.bus.connect().await else { return };
