@@ -54,6 +54,7 @@ pub(crate) const DEBIAN_13: Distribution = Distribution {
         "reconfiguration",
         "routed",
         "rpm_guard",
+        "systemd_exclusion",
         "systemd_units",
     ],
     workloads: &["haproxy", "process", "postgresql", "redis"],
@@ -63,7 +64,15 @@ pub(crate) const DEBIAN_13: Distribution = Distribution {
 pub(crate) const SID: Distribution = Distribution {
     name: "sid",
     suite: "sid",
-    modules: &["guard", "packaged_witness", "reconfiguration", "routed", "rpm_guard", "systemd_units"],
+    modules: &[
+        "guard",
+        "packaged_witness",
+        "reconfiguration",
+        "routed",
+        "rpm_guard",
+        "systemd_exclusion",
+        "systemd_units",
+    ],
     workloads: &["haproxy", "process"],
     replacements: &[("bird2", "bird3"), ("dnf", "dnf5")],
 };

@@ -68,7 +68,7 @@ pub(super) static PARTS: &[Part] = &[
     modules_part(
         "e2e-services",
         "agents examples hung_services import keepalived load_balancer mariadb postgres promotable redis replicas \
-         routed systemd_units types",
+         routed systemd_exclusion systemd_units types",
     ),
     modules_part(
         "e2e-quorum",

@@ -7,7 +7,7 @@
 use execution::protection::{needs_confirmation, service_unit};
 use model::desired::GroupSpec;
 use resource_api::ResourceId;
-use resource_api::unit_note::UnitNote;
+use resource_api::unit_note::{Escape, UnitNote};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -91,7 +91,7 @@ impl Units {
     pub(super) fn read_note(&mut self, id: &ResourceId) -> std::io::Result<Option<UnitNote>> {
         let content = optional_fs::read_text(UnitNote::path(&self.run_dir, id))?;
         let note = content.as_deref().and_then(UnitNote::parse);
-        if let Some(UnitNote::Adopted(path)) = &note {
+        if let Some(path) = note.as_ref().and_then(UnitNote::adopted_cgroup) {
             let cgroup = self.root.join(path.trim_start_matches('/'));
             self.adopted.entry(id.clone()).or_insert(Adopted { cgroup, is_gated: false });
         }
@@ -102,7 +102,8 @@ impl Units {
     }
 
     /// Determines which services and agents of `groups` are behind a gate. `online` has the running services, each with
-    /// the name of its unit. Their cgroups override the notes.
+    /// the name of its unit. Such a service must also be in a gated cgroup. It needs no note, because the monitor of an
+    /// earlier release writes none for a service in its slice.
     pub(super) fn scan(&mut self, groups: &[GroupSpec], online: Vec<(ResourceId, String)>) {
         self.covered.clear();
         self.socket_activated.clear();
@@ -112,26 +113,36 @@ impl Units {
             let is_in_slice = self.slice(&id).join(unit).is_dir();
             // A service whose note is unreadable is not known to be covered.
             let Ok(note) = self.read_note(&id) else { continue };
-            if note == Some(UnitNote::SocketActivated) {
-                self.socket_activated.insert(id.to_string());
-            } else if self.adopted.get(&id).map_or(is_in_slice, |adopted| adopted.is_gated) {
-                self.covered.insert(id.to_string());
-            }
+            let is_gated = self.adopted.get(&id).map_or(is_in_slice, |adopted| adopted.is_gated);
+            match note.as_ref().and_then(UnitNote::escape) {
+                Some(Escape::Socket) => self.socket_activated.insert(id.to_string()),
+                None if is_gated => self.covered.insert(id.to_string()),
+                Some(Escape::OtherSlice) | None => continue,
+            };
         }
     }
 
-    /// Adds the resources for which the monitor has confirmed that nothing runs outside their cgroups. Stopped ones are
+    /// Adds the resources for which the monitor has confirmed that nothing runs outside a gate. Stopped ones are
     /// included, so that the gate also counts if the node is lost while they start, stop or have failed.
     fn scan_confirmations(&mut self, groups: &[GroupSpec]) {
         for group in groups {
             for resource in &group.resources {
-                let confirmation = match () {
-                    () if needs_confirmation(resource) => UnitNote::ConfinedAgent,
-                    () if service_unit(&resource.kind).is_some() => UnitNote::ConfinedUnit,
-                    () => continue,
-                };
+                let (is_agent, is_unit) =
+                    (needs_confirmation(resource), service_unit(&resource.kind).is_some());
+                if !is_agent && !is_unit {
+                    continue;
+                }
                 let id = ResourceId { group: group.name.clone(), resource: resource.name.clone() };
-                if self.read_note(&id).is_ok_and(|note| note == Some(confirmation)) {
+                let is_covered = match self.read_note(&id) {
+                    Ok(Some(UnitNote::ConfinedAgent)) => is_agent,
+                    Ok(Some(UnitNote::ConfinedUnit)) => is_unit,
+                    // Without the adopted cgroup, the service has stopped.
+                    Ok(Some(UnitNote::Adopted(_))) => {
+                        is_unit && self.adopted.get(&id).is_none_or(|adopted| adopted.is_gated)
+                    }
+                    Ok(Some(UnitNote::Unconfined { .. }) | None) | Err(_) => false,
+                };
+                if is_covered {
                     self.covered.insert(id.to_string());
                 }
             }
@@ -173,6 +184,16 @@ mod tests {
     }
 
     #[test]
+    fn running_service_that_would_restart_outside_its_slice_is_not_covered() {
+        let slice = "steadfast.slice/steadfast-web:proxy.slice/haproxy.service";
+        let adopted = "system.slice/haproxy.service";
+        assert_eq!(scanned("confined-unit", slice), (1, 0));
+        assert_eq!(scanned("other-slice", slice), (0, 0));
+        assert_eq!(scanned(&format!("other-slice\n/{adopted}"), adopted), (0, 0));
+        assert_eq!(scanned(&format!("socket-activated\n/{adopted}"), adopted), (0, 1));
+    }
+
+    #[test]
     fn stopped_service_is_covered_by_its_note_and_running_service_by_its_cgroup() {
         let dir = tempfile::tempdir().unwrap();
         let id = ResourceId { group: "web".parse().unwrap(), resource: "proxy".parse().unwrap() };
@@ -182,9 +203,18 @@ mod tests {
             [serde_json::from_value(serde_json::json!({"name": "web", "resources": [resource]})).unwrap()];
         let mut units = Units::new(dir.path(), dir.path().to_owned(), dir.path());
         std::fs::create_dir_all(dir.path().join("units")).unwrap();
-        for note in
-            ["", "socket-activated", "/system.slice/haproxy.service", "confined-agent", "confined-unit"]
-        {
+        let adopted = "/system.slice/haproxy.service";
+        std::fs::create_dir_all(dir.path().join(&adopted[1..])).unwrap();
+        std::fs::write(UnitNote::path(dir.path(), &id), adopted).unwrap();
+        for is_gated in [false, true] {
+            units.adopted(&id).into_iter().for_each(|adopted| adopted.is_gated = is_gated);
+            units.scan(&groups, Vec::new());
+            assert_eq!(units.covered.contains("web/proxy"), is_gated, "an adopted service is stopping");
+        }
+        std::fs::remove_dir(dir.path().join(&adopted[1..])).unwrap();
+        units.scan(&groups, Vec::new());
+        assert!(units.covered.contains("web/proxy"), "an adopted service has stopped");
+        for note in ["", "socket-activated", "other-slice", "confined-agent", "confined-unit"] {
             std::fs::write(UnitNote::path(dir.path(), &id), note).unwrap();
             units.scan(&groups, Vec::new());
             assert_eq!(units.covered.contains("web/proxy"), note == "confined-unit", "{note}");

@@ -117,6 +117,7 @@ mod side_effects;
 mod stalled_monitor;
 mod stalls;
 mod start;
+mod systemd_exclusion;
 mod systemd_units;
 mod third_vote;
 mod tickle;

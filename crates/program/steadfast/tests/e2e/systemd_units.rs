@@ -4,10 +4,10 @@
 
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually, wait_for};
 use crate::e2e::cluster_stop::read_log;
-use crate::e2e::failover::{online_on, wait_until_group_on};
+use crate::e2e::failover::wait_until_group_on;
 use crate::e2e::history::{history_of_web, wait_until_online_in_history};
 use crate::e2e::maintenance_restart::start_unit;
-use crate::e2e::reconfiguration::{systemctl, takeover_ms, wait_until_gated, with_systemd};
+use crate::e2e::reconfiguration::{systemctl, wait_until_gated, with_systemd};
 use api::IncidentCause;
 use events::ResourceFailed;
 use lab::Init;
@@ -30,7 +30,14 @@ const BACK: &str =
     "[Service]\nExecStart=/bin/sleep infinity\nExecStopPost=/bin/sh -c 'echo back stopped >>/run/log'\n";
 
 /// Forms a cluster in which n3 runs the unit `name`, and `more` resources.
-fn start_cluster<'c>(cluster: &'c Cluster, name: &str, unit: &str, more: &str) -> [Node<'c>; 3] {
+pub(super) fn start_cluster<'c>(cluster: &'c Cluster, name: &str, unit: &str, more: &str) -> [Node<'c>; 3] {
+    let nodes = form_cluster(cluster, name, unit);
+    apply_unit(nodes[0], name, more);
+    nodes
+}
+
+/// Forms a cluster whose nodes have the unit file of `name`.
+pub(super) fn form_cluster<'c>(cluster: &'c Cluster, name: &str, unit: &str) -> [Node<'c>; 3] {
     let [n1, n2, n3, _] = cluster.all();
     for node in [n1, n2, n3] {
         node.write_file(&format!("{}/{name}.service", Init::UNITS), unit);
@@ -44,13 +51,17 @@ fn start_cluster<'c>(cluster: &'c Cluster, name: &str, unit: &str, more: &str) -
     n2.join(n1);
     n3.join(n1);
     cluster.wait_until_settled(&[n1, n2, n3]);
+    [n1, n2, n3]
+}
+
+/// Configures the unit `name` and `more` resources, and waits until n3 runs them.
+pub(super) fn apply_unit(n1: Node<'_>, name: &str, more: &str) {
     n1.apply(&format!(
         "[cluster]\nname = \"shop\"\n[[group]]\nname = \"web\"\npreferred_owners = [\"n3\"]\n[[group.resource]]\n\
          name = \"unit\"\ntype = \"systemd:{name}\"\nlooks_alive = \"200ms\"\nis_alive = \"300ms\"\n{more}"
     ))
     .ok();
     wait_until_group_on(n1, "web", "n3");
-    [n1, n2, n3]
 }
 
 fn failures(node: Node<'_>) -> usize {
@@ -88,41 +99,6 @@ fn systemctl_restart_of_haproxy_is_no_failure_but_a_crash_is() {
     // The exit code depends on the version: HAProxy 3.2 reports that it is ready before it exits.
     n3.try_sh("systemctl restart haproxy");
     eventually("the failed restart to count as a failure", || failures(n3) > 1);
-}
-
-/// A unit whose start does not finish while `/run/hold` exists.
-const HELD_UNIT: &str = "[Service]\nExecStartPre=/bin/sh -c 'while test -e /run/hold; do sleep 0.1; done'\n\
-                         ExecStart=/bin/sleep infinity\n";
-
-fn move_and_hold_start(target: Node<'_>) {
-    target.write_file("/run/hold", "");
-    target.ok(&format!("group move web --to {} --no-wait", target.name()));
-    eventually("the start to begin", || systemctl(target, "show --value -p SubState held") == "start-pre\n");
-}
-
-#[test]
-#[ignore = "cargo xtask test"]
-fn unit_counts_as_gated_during_its_start_unless_its_slice_was_overridden() {
-    let Some(cluster) = with_systemd(test_name!()) else { return };
-    let [n1, n2, n3] = start_cluster(&cluster, "held", HELD_UNIT, "");
-    wait_until_gated(n1);
-
-    n1.write_file(
-        &format!("{}/held.service.d/99-slice.conf", Init::UNITS),
-        "[Service]\nSlice=system.slice\n",
-    );
-    systemctl(n1, "daemon-reload");
-    move_and_hold_start(n1);
-    assert_eq!(n3.group("web").owner.as_deref(), Some("n1"));
-    assert_eq!(takeover_ms(n3), None, "the unit runs outside the gate");
-    n1.sh("rm /run/hold");
-    wait_until_group_on(n3, "web", "n1");
-
-    move_and_hold_start(n2);
-    n2.host().kill().unwrap();
-    eventually("the takeover from the node that was lost during the start", || {
-        online_on(n3, "web").is_some_and(|owner| owner != "n2")
-    });
 }
 
 /// A unit that takes 200 ms to start, and that systemd restarts.

@@ -4,6 +4,7 @@
 //! * [`bus`] is the client for systemd's private socket, which works without a message bus.
 //! * [`degradation`] finds the problems of a unit that runs.
 //! * [`journal`] reads the output of a unit that has failed.
+//! * [`leftovers`] stops the processes that remain after a service has stopped.
 //! * [`note`] tells the daemon whether the lease gate covers a service.
 //! * [`restarts`] reports the time for which a unit was down during a restart by systemd.
 //! * [`service`] turns verbs into jobs and waits for their completion. [`watch`] follows its unit.
@@ -13,12 +14,11 @@
 //! unit but does not reject it: the socket has no effect on a node where the unit may not run. systemd itself restarts
 //! a unit with `Restart=`. That is a resource failure if the monitor sees it, because `activating (auto-restart)` counts
 //! as not running. A restart that was requested, as with `systemctl restart`, is not a failure.
-//!
-//! Processes that a unit is configured to leave behind (`KillMode=process`) are not killed.
 
 mod bus;
 mod degradation;
 mod journal;
+mod leftovers;
 mod note;
 mod permission;
 mod restarts;

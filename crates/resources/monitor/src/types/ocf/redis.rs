@@ -145,7 +145,7 @@ impl Redis {
             None => return,
         };
         let path = UnitNote::path(&self.context.place.run_dir, &self.id);
-        let content = UnitNote::ConfinedAgent.as_str();
+        let content = UnitNote::ConfinedAgent.to_text();
         let result = match (is_confined, fs::read_to_string(&path).is_ok_and(|found| found == content)) {
             (true, false) => {
                 path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, content))

@@ -62,6 +62,13 @@ pub(super) enum Signal {
     JobFinished(String, String),
 }
 
+/// A Unix signal for the processes of a unit.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Signum {
+    Kill = 9,
+    Terminate = 15,
+}
+
 /// Connects to systemd on demand.
 pub(super) struct Bus {
     socket: PathBuf,
@@ -323,6 +330,25 @@ impl Connection {
         };
         let (load, active, sub, job) = (text(2)?, text(3)?, text(4)?, text(8)?);
         Ok(UnitState { unit: unit.to_owned(), load, active, sub, job, ..UnitState::default() })
+    }
+
+    /// Whether the cgroup of a unit has processes.
+    pub(super) async fn has_processes(&self, unit: &str) -> Result<bool, BusError> {
+        const METHOD: &str = "GetUnitProcesses";
+        match self.call(MANAGER, INTERFACE, METHOD, &[Arg::Text(unit)]).await.as_deref() {
+            Ok([Value::Array(processes)]) => Ok(!processes.is_empty()),
+            Ok(_) => Err(BusError::UnexpectedResponse(METHOD.to_owned())),
+            // systemd unloads a unit only if its cgroup is empty.
+            Err(BusError::Refused(name, _)) if name.ends_with(".NoSuchUnit") => Ok(false),
+            Err(error) => Err(error.clone()),
+        }
+    }
+
+    /// Sends a signal to all processes of a unit. Errors are ignored, because systemd reports one if there are none.
+    pub(super) async fn signal_unit(&self, unit: &str, signal: Signum) {
+        let _ = self
+            .call_manager("KillUnit", &[Arg::Text(unit), Arg::Text("all"), Arg::Number(signal as i32)])
+            .await;
     }
 
     /// Returns systemd's unit search path, in order of precedence.

@@ -97,10 +97,12 @@ impl StartPermission {
         Ok(is_changed)
     }
 
-    /// Whether the drop-in that was written with this slice is this resource's, and still exists. `systemctl revert`
-    /// removes it.
+    /// Whether the drop-in that was written with this slice is this resource's, still exists, and needs no change.
+    /// `systemctl revert` removes it, and it lacks the slice if the service had a socket unit.
     pub(super) fn is_installed_as(&self, slice: &str) -> bool {
-        slice == self.slice && self.drop_in.get().is_none_or(optional_fs::may_exist)
+        slice == self.slice
+            && self.drop_in.get().is_none_or(optional_fs::may_exist)
+            && !self.note.has_escape()
     }
 
     /// Removes the permission and the drop-in. Returns whether systemd must be reloaded.

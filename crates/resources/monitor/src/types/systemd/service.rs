@@ -7,9 +7,10 @@
 //!
 //! A lost connection implies nothing about the unit. A call reconnects until its deadline, and a watch resumes.
 
-use super::bus::{Arg, Bus, BusError, Connection, SERVICE, Signal, UNIT};
+use super::bus::{Arg, Bus, BusError, Connection, SERVICE, Signal, Signum, UNIT};
 use super::degradation;
 use super::journal::{wait_for_output, with_unit_output};
+use super::leftovers;
 use super::permission::StartPermission;
 use super::restarts::{Activation, RestartReporter};
 use super::shutdown_order;
@@ -105,7 +106,7 @@ impl Service {
         match granted.and_then(|()| permission.install_drop_in(&dirs, &triggers, &after)) {
             Ok(is_changed) => {
                 self.load_drop_in(&watch, is_changed).await.map_err(refused)?;
-                permission.note.write(&watch).await.map_err(refused)?;
+                permission.note.update(&watch).await.map_err(refused)?;
             }
             Err(error) => {
                 permission.note.remove();
@@ -145,9 +146,9 @@ impl Service {
         Ok(())
     }
 
-    async fn verify_confinement(&self, watch: &UnitWatch) -> Result<(), UnitError> {
+    async fn update_note(&self, watch: &UnitWatch) -> Result<(), UnitError> {
         let Some(permission) = &self.permission else { return Ok(()) };
-        permission.note.verify_confinement(watch).await.map_err(|error| self.classify_error(error))
+        permission.note.update(watch).await.map_err(|error| self.classify_error(error))
     }
 
     async fn grant_permission(&self, watch: &UnitWatch) -> Result<(), UnitError> {
@@ -228,7 +229,7 @@ impl Service {
         };
         if is_running && (verb != Verb::LooksAlive || degradation::starts_job(&self.unit)) {
             let (watch, previous) = (self.watch_unit().await?, self.problem.lock().clone());
-            self.verify_confinement(&watch).await?;
+            self.update_note(&watch).await?;
             let problem = degradation::find_problem(&watch, previous).await;
             *self.problem.lock() = problem.map_err(|error| self.classify_error(error))?;
         }
@@ -281,6 +282,10 @@ impl Service {
             return Ok(Outcome::running());
         }
         let state = self.wait_until_settled(&mut watch).await?;
+        if state.is_stopped() && self.has_leftovers(&watch).await? {
+            let why = format!("{} has stopped, but processes that it started are still running", self.unit);
+            return Ok(Outcome::failed(Failure::Generic, why));
+        }
         Ok(with_unit_output(state.probe_outcome(), &watch.id, &state, UNIX_EPOCH).await)
     }
 
@@ -399,17 +404,20 @@ impl Service {
         let mut watch = self.watch_unit().await?;
         let _turn = self.transition_lock.lock().await;
         let stopped = self.revoke_permission();
-        let before = self.read_state(&watch).await?;
-        if before.is_stopped() {
-            return Ok(stopped);
+        if !self.read_state(&watch).await?.is_stopped() {
+            let result = self.run_job(&mut watch, "StopUnit").await?;
+            let state = self.wait_until_settled(&mut watch).await?;
+            if !state.is_stopped() {
+                let why = format!("the stop job finished with result `{result}`, and {}", state.describe());
+                return Ok(Outcome::failed(Failure::Generic, why));
+            }
         }
-        let result = self.run_job(&mut watch, "StopUnit").await?;
-        let state = self.wait_until_settled(&mut watch).await?;
-        if !state.is_stopped() {
-            let why = format!("the stop job finished with result `{result}`, and {}", state.describe());
-            return Ok(Outcome::failed(Failure::Generic, why));
-        }
+        leftovers::stop(&watch).await.map_err(|error| self.classify_error(error))?;
         Ok(stopped)
+    }
+
+    async fn has_leftovers(&self, watch: &UnitWatch) -> Result<bool, UnitError> {
+        leftovers::exist(watch).await.map_err(|error| self.classify_error(error))
     }
 
     async fn terminate(&self) -> Result<Outcome, UnitError> {
@@ -418,23 +426,16 @@ impl Service {
         let stopped = self.revoke_permission();
         loop {
             let state = self.read_state(&watch).await?;
-            if state.is_stopped() {
+            if state.is_stopped() && !self.has_leftovers(&watch).await? {
                 return Ok(stopped);
             }
             // Request the stop first, so that systemd does not restart the killed unit.
             self.enqueue_job(&watch, "StopUnit").await.map_err(|error| self.classify_error(error))?;
-            self.kill_unit(&watch.connection).await;
+            watch.connection.signal_unit(&self.unit, Signum::Kill).await;
             if let Ok(next) = timeout(KILL_RETRY_DELAY, watch.next_signal()).await {
                 next?;
             }
         }
-    }
-
-    /// Sends SIGKILL to all processes of the unit. systemd reports an error if there are none.
-    async fn kill_unit(&self, connection: &Connection) {
-        let _ = connection
-            .call_manager("KillUnit", &[Arg::Text(&self.unit), Arg::Text("all"), Arg::Number(9)])
-            .await;
     }
 
     /// Enqueues a job, and returns its object path.
@@ -471,7 +472,7 @@ impl Service {
                 self.restarts.report(&self.unit, known.as_ref(), &latest);
                 (known, deadline) = (Some(latest), None);
                 cached.set(Outcome::running());
-                self.verify_confinement(&watch).await?;
+                self.update_note(&watch).await?;
                 watch.next_signal().await?;
                 continue;
             }
@@ -570,7 +571,7 @@ impl Resource for Service {
             // Without the permission, `Restart=` does not start the unit again.
             drop(self.revoke_permission());
             if let Ok(connection) = self.bus.connect().await {
-                self.kill_unit(&connection).await;
+                connection.signal_unit(&self.unit, Signum::Kill).await;
             }
         })
     }
