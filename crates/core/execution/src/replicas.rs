@@ -120,7 +120,11 @@ impl<'a> ReplicatedGroup<'a> {
                 has_primary && delays_move && view.move_target.as_ref() == Some(&instance.node);
             let veto = (has_primary && self.serves_worse_than_primary(own)).then_some(Veto::CannotServe);
             let veto = veto.or_else(|| self.find_veto(own)).or(awaits_primary.then_some(Veto::AwaitsPrimary));
-            if let Some(veto) = veto.filter(|_| !is_promoted) {
+            let veto = match self.has_unrecorded_role(own.node, instance) {
+                true => Some(Veto::Record(RecordError::Distrusted)),
+                false => veto.filter(|_| !is_promoted),
+            };
+            if let Some(veto) = veto {
                 instance.promotion = None;
                 if has_primary
                     && veto != Veto::CannotServe
@@ -148,6 +152,17 @@ impl<'a> ReplicatedGroup<'a> {
             let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
             view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
         }
+    }
+
+    /// Whether a designated primary has outlived the trust in its record, as when quorum is forced within its lease. It
+    /// must be demoted: it cannot change the in-sync set, so its commits could wait for a lost replica forever.
+    fn has_unrecorded_role(&self, node: NodeId, instance: &planner::InstanceView) -> bool {
+        // An agent requests its epoch after its promotion, and a built-in type during it.
+        let will_request_epoch = !instance.primary || self.tracking == ReplicaTracking::Agent;
+        let may_begin_epoch =
+            self.record.consent == Some(node) || (self.spec.promotes_stale() && will_request_epoch);
+        let ownership = self.state.groups.get(&self.spec.name).and_then(|group| group.ownerships.get(&node));
+        self.record.is_distrusted && ownership.is_some_and(|it| it.primary) && !may_begin_epoch
     }
 
     /// A group that follows an outside primary has no problem only while all its instances are seen to stream.

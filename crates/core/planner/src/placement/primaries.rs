@@ -77,7 +77,7 @@ fn count_available_roles(pass: &PlacementPass<'_>, ix: GroupIx) -> usize {
 }
 
 /// The promotion score of an instance. One that is only a last resort has its rank among those instead. A primary has a
-/// veto only if it was replaced.
+/// veto only if it was replaced, or if its replica record is distrusted.
 fn reported_score(group: &GroupView, instance: &InstanceView) -> Option<(Option<usize>, i32)> {
     if instance.primary && group.replication.vetoes.contains_key(&instance.node) {
         return None;

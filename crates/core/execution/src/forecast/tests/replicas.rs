@@ -146,6 +146,27 @@ fn stale_replica_is_promoted_only_with_consent() {
 }
 
 #[test]
+fn primary_with_a_distrusted_record_gives_up_its_role() {
+    for promotes_stale in [false, true] {
+        let mut cluster = cluster_with(database(promotes_stale, 1), &[1, 2]);
+        cluster.report([Some(Primary), None, None]);
+        assert_eq!(cluster.planned_primary().as_deref(), Ok("n1"));
+
+        cluster.state.replicas.values_mut().for_each(replication::record::distrust);
+        cluster.report([Some(Primary), None, None]);
+        let reason = cluster.planned_primary().unwrap_err();
+        assert!(reason.contains("--on n1 --accept-data-loss"), "{reason}");
+
+        // The designation outlasts the demotion.
+        cluster.report([Some(Disconnected), None, None]);
+        assert_eq!(cluster.planned_primary().is_ok(), promotes_stale);
+        cluster.state.replicas.values_mut().for_each(|record| record.consent = Some(NodeId(1)));
+        cluster.report([Some(Disconnected), None, None]);
+        assert_eq!(cluster.planned_primary().as_deref(), Ok("n1"));
+    }
+}
+
+#[test]
 fn in_sync_replica_is_preferred_to_consent_and_to_promote_stale() {
     let mut cluster = cluster_with(database(true, 1), &[1, 3]);
     cluster.state.replicas.values_mut().for_each(|record| record.consent = Some(NodeId(2)));
