@@ -18,6 +18,7 @@ use model::NodeName;
 use model::stored::{Command, GroupChange, NodeIntent};
 use planner::FailoverConditions;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The number of seeds in a full run.
 const SEEDS: u64 = 96;
@@ -39,6 +40,9 @@ const POLL_US: u64 = 50_000;
 
 /// The resolution of the time of an election, which must be far below the shortest lease. It divides [`POLL_US`].
 const LEADER_POLL_US: u64 = 2_000;
+
+/// The longest round trip that the profile `dedicated` permits.
+const ROUND_TRIP: Duration = Duration::from_millis(2);
 
 /// Falsifies the inputs of the forecast, to show that the oracle detects a wrong forecast.
 type Distortion = fn(&mut FailoverConditions, &mut planner::View);
@@ -110,13 +114,14 @@ impl World {
         (forecast, !link_faults.is_empty() || (0..self.daemons.len()).any(is_cut_off))
     }
 
-    /// The time within which a leader must have applied an entry of its term, so that one more heartbeat renews every lease.
+    /// The time within which a leader must have applied an entry of its term, so that the response to one more heartbeat
+    /// renews every lease.
     fn election_allowance_us(&self) -> u64 {
         let up = (0..self.daemons.len()).filter(|node| self.machines[*node].up);
         let leases = up.map(|node| self.daemons[node].runner.lease_remaining(self.clock(node)));
-        let heartbeat = Timers::for_profile(self.spec.profile).heartbeat;
+        let renewal = Timers::for_profile(self.spec.profile).heartbeat + ROUND_TRIP;
         let shortest = leases.filter(|lease| !lease.is_zero()).min();
-        shortest.map_or(u64::MAX, |lease| lease.saturating_sub(heartbeat).as_micros().try_into().unwrap())
+        shortest.map_or(u64::MAX, |lease| lease.saturating_sub(renewal).as_micros().try_into().unwrap())
     }
 
     /// The number of configured resources of each group. A lasting network fault can prevent the reversal of an edit.
@@ -182,12 +187,14 @@ struct Loss {
     counted_as_down: bool,
     /// The next leader was elected, but too late to renew the leases. The forecast assumes a shorter election.
     has_slow_election: bool,
+    /// The group is in maintenance mode, so it is not started again after its lease has expired.
+    is_in_maintenance: bool,
 }
 
 /// Compares a group's forecast with the node that served it at each poll after the loss. Returns the kind of outcome.
 fn compare(
     forecast: &GroupForecast,
-    Loss { node: lost, has_broken_link, counted_as_down, has_slow_election }: Loss,
+    Loss { node: lost, has_broken_link, counted_as_down, has_slow_election, is_in_maintenance }: Loss,
     before: Option<usize>,
     timeline: &[Option<usize>],
 ) -> Result<&'static str, String> {
@@ -201,7 +208,7 @@ fn compare(
         // depend on that vote.
         None if counted_as_down && forecast.protection != ProtectionState::Protected => ("omitted", true),
         _ if has_slow_election && loss.is_none_or(|loss| !loss.is_fatal) => {
-            ("slow election", timeline.last() != Some(&None))
+            ("slow election", is_in_maintenance || timeline.last() != Some(&None))
         }
         None => ("unaffected", timeline.iter().all(|node| *node == before)),
         // A link that fails in one direction or for one protocol may still carry a quorum, and a node that the leader
@@ -240,6 +247,7 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
         let leader = stabilize(&world, &mut wakeups, change).await;
         assert_eq!(world.lock().oracle.violations, Vec::<String>::new(), "seed {seed}");
         let Some(leader) = leader else { return Vec::new() };
+        let state = world.lock().daemons[leader].state.clone();
         let counts = world.lock().resource_counts(leader);
         let ((forecast, has_broken_link), before, lost, counted_as_down) = {
             let mut world = world.lock();
@@ -269,15 +277,19 @@ fn run(seed: u64, change: Change, distort: Distortion) -> Vec<Result<&'static st
         // A lower bound, because the first poll with a leader is not counted.
         let election_us = has_leader.iter().position(|it| *it).map(|polls| polls as u64 * LEADER_POLL_US);
         let has_slow_election = election_us > Some(allowance_us);
-        let loss = Loss { node: lost, has_broken_link, counted_as_down, has_slow_election };
-        let result =
-            |(index, group): (usize, &model::desired::GroupSpec)| {
-                let (forecast, timeline) = (forecast.get(&group.name)?, &timelines[index]);
-                let compared = compare(forecast, loss, before[index], timeline);
-                Some(compared.map_err(|error| {
+        let result = |(index, group): (usize, &model::desired::GroupSpec)| {
+            let (forecast, timeline) = (forecast.get(&group.name)?, &timelines[index]);
+            let is_in_maintenance =
+                state.maintenance || state.groups.get(&group.name).is_some_and(|it| it.maintenance);
+            let loss =
+                Loss { node: lost, has_broken_link, counted_as_down, has_slow_election, is_in_maintenance };
+            let compared = compare(forecast, loss, before[index], timeline);
+            Some(
+                compared.map_err(|error| {
                     format!("seed {seed}, {} lost, {}: {error}", node_name(lost), group.name)
-                }))
-            };
+                }),
+            )
+        };
         world.spec.groups.iter().enumerate().filter_map(result).collect()
     })
 }
@@ -312,11 +324,14 @@ fn forecast_names_an_owner_or_a_successor_that_may_not_reach_the_next_leader() {
     }
 }
 
-/// In the first seed, the election is shorter than a lease. In the second, the groups are unprotected by design.
+/// In the first seed, the election is shorter than a lease. In the second, the groups are unprotected by design. In the
+/// third, the lease expires during the round trip of a heartbeat, in maintenance mode.
 #[test]
 #[ignore = "cargo xtask test"]
 fn election_that_outlasts_the_rest_of_the_lease_and_loss_of_a_down_voter_are_no_violations() {
-    for (seed, kind) in [(10_601_001, "slow election"), (10_601_030, "omitted")] {
+    for (seed, kind) in
+        [(10_601_001, "slow election"), (10_601_030, "omitted"), (11_100_041, "slow election")]
+    {
         let results = run(seed, World::make_permanent_change, |_, _| {});
         assert!(results.contains(&Ok(kind)) && results.iter().all(Result::is_ok), "{results:?}");
     }

@@ -7,6 +7,7 @@ use super::asset::{Asset, Kind};
 use super::features::Choices as _;
 use super::server::Phase;
 use super::statistics::Situation;
+use crate::tests::cluster::specification::id;
 use crate::tests::cluster::world::World;
 use model::stored::ReplicationReport;
 
@@ -18,6 +19,9 @@ const RESPONSE_DELAY_US: u64 = 8_000_000;
 
 /// The same from the beginning of the recovery. Each failure of a broken database counts as another fault.
 const RESPONSE_DELAY_MAX_US: u64 = 90_000_000;
+
+/// The part of a message that names [`Defect::RefusedClients`].
+const REFUSAL: &str = "accepts no connections";
 
 /// A permanent defect of one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,20 +108,26 @@ impl World {
         resources.find(|resource| resource.asset == asset)?.supervision.report.as_ref()
     }
 
-    /// Follows the remedies in the reports of the instances.
-    pub(super) fn repair_databases(&mut self, recovery_began_us: u64) {
+    /// Whether the leader's record of failures says that the database on `node` has refused clients.
+    fn has_refused_clients(&self, leader: usize, node: usize) -> bool {
+        let mut failures = self.daemons[leader].state.groups.values().flat_map(|group| &group.failures);
+        failures.any(|failure| failure.node == id(node) && failure.reason.contains(REFUSAL))
+    }
+
+    /// Follows the remedies in the reports of the instances, and in their failures.
+    pub(super) fn repair_databases(&mut self, leader: usize, recovery_began_us: u64) {
         let latest_us = recovery_began_us + RESPONSE_DELAY_MAX_US;
         if self.now_us < latest_us.min(self.swarm.disturbed_until_us + RESPONSE_DELAY_US) {
             return;
         }
         for node in self.current_nodes().collect::<Vec<_>>() {
             for asset in self.list_databases(node) {
-                let Some(report) = self.latest_report(node, asset) else { continue };
-                let (host, problem) =
-                    (self.swarm.nodes[node].host, report.problem.clone().unwrap_or_default());
-                if problem.contains("accepts no connections") {
+                let problem = self.latest_report(node, asset).and_then(|report| report.problem.clone());
+                let (host, problem) = (self.swarm.nodes[node].host, problem.unwrap_or_default());
+                if problem.contains(REFUSAL) || self.has_refused_clients(leader, node) {
                     self.swarm.data.defects.remove(&(host, asset, Defect::RefusedClients));
-                } else if problem.contains("check the WAL archive") {
+                }
+                if problem.contains("check the WAL archive") {
                     self.swarm.data.defects.remove(&(host, asset, Defect::BlockedArchive));
                 } else if problem.contains("steadfast group reclone") {
                     self.request_clone(node, asset);

@@ -160,7 +160,8 @@ impl World {
         let role = match self.kernel(node).find(id, asset) {
             None => return Outcome::not_running(),
             Some(it) if it.ready_us.is_none() => {
-                return Outcome::failed(Failure::Generic, "it does not respond");
+                let failure = it.server.failure.clone();
+                return failure.unwrap_or_else(|| Outcome::failed(Failure::Generic, "it does not respond"));
             }
             Some(it) if it.is_primary => Role::Primary,
             Some(_) if asset.kind.is_clone() => Role::Replica,

@@ -77,6 +77,7 @@ impl World {
             format!("there is no leader: {:?}", engines.map(|it| it.raft_status()).collect::<Vec<_>>())
         })?;
         let config = self.config_of(leader).ok_or("there is no configuration")?.clone();
+        self.repair_databases(leader, began_us);
         let is_command =
             |command: &Command| matches!(command, Command::IfUnchanged { .. } | Command::Configure { .. });
         if self.now_us < self.swarm.disturbed_until_us
@@ -87,7 +88,6 @@ impl World {
             return Err("the administrator's commands do not take effect".to_owned());
         }
         self.help_if_permitted(leader, &config);
-        self.repair_databases(began_us);
         self.check_assets(&config)?;
         self.check_replicas()?;
         let state = &self.daemons[leader].state;

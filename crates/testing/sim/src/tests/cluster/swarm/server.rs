@@ -41,6 +41,8 @@ pub(super) struct Server {
     /// It waits for an archive that does not respond, so it neither streams nor leaves recovery.
     pub(super) waits_for_archive: bool,
     pub(super) needs_restart: bool,
+    /// The reason for which its supervisor has given up.
+    pub(super) failure: Option<Outcome>,
     /// The node attribute.
     pub(super) announcement: Serving,
     bypasses_archive: bool,

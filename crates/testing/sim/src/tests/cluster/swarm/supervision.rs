@@ -249,6 +249,7 @@ impl World {
             self.swarm.statistics.count(Situation::PrimaryGaveUp);
         }
         self.kernel(node).activation_mut(asset).unwrap().ready_us = None;
+        self.server_mut(node, asset).failure = Some(failure.clone());
         self.extend_disturbance(self.now_us);
     }
 }
