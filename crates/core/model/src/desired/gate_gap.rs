@@ -67,7 +67,7 @@ impl fmt::Display for GateGap {
             }
             Self::Unknown => f.write_str("the gate may not cover all processes that the resource starts"),
             Self::Declared => f.write_str("`exclusive = \"process\"` requires all processes to have exited"),
-            Self::Unit => f.write_str("the systemd unit is not yet confirmed to be behind the gate, or a drop-in overrides its `Slice=`"),
+            Self::Unit => f.write_str("the systemd unit is not yet confirmed to be behind the gate, or has a drop-in with `Slice=`, which must be removed"),
             Self::Session => f.write_str("the server is not confirmed to be behind the gate"),
             Self::Socket => {
                 f.write_str("the service is socket-activated, and the gate does not cover the systemd socket")

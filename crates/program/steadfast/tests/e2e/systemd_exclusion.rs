@@ -62,9 +62,10 @@ fn adopted_unit_counts_as_gated_during_its_stop() {
 
 #[test]
 #[ignore = "cargo xtask test"]
-fn report_of_the_gate_follows_the_edits_of_a_running_unit() {
+fn gate_report_and_start_permission_follow_the_edits_of_a_unit() {
     let Some(cluster) = with_systemd(test_name!()) else { return };
-    let [n1, _, n3] = start_cluster(&cluster, "held", HELD_UNIT, "");
+    let [n1, n2, n3] = start_cluster(&cluster, "held", HELD_UNIT, "");
+    n2.sh(&format!("rm -r {}/held.service.d && systemctl daemon-reload", Init::UNITS));
     let drop_in = format!("{}/held.service.d/99-edit.conf", Init::UNITS);
     let edit = |text: &str| {
         n3.write_file(&drop_in, text);
@@ -100,6 +101,12 @@ fn report_of_the_gate_follows_the_edits_of_a_running_unit() {
     ));
     restart();
     wait_until_gated(n1);
+
+    eventually("the standby to restore its drop-in", || {
+        systemctl(n2, "show --value -p Slice held").starts_with("steadfast-")
+    });
+    systemctl(n2, "start held");
+    assert_eq!(systemctl(n2, "show --value -p ActiveState held"), "inactive\n");
 }
 
 /// A unit whose child remains after a stop. The child ignores SIGTERM if `/run/stubborn` exists at its start.

@@ -5,7 +5,7 @@
 //! standby node. systemd is reloaded when the drop-in is added or removed, not when the resource starts or stops.
 
 use super::note::NoteFile;
-use resource_api::ResourceId;
+use resource_api::{ResourceId, Verb};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -97,12 +97,16 @@ impl StartPermission {
         Ok(is_changed)
     }
 
-    /// Whether the drop-in that was written with this slice is this resource's, still exists, and needs no change.
-    /// `systemctl revert` removes it, and it lacks the slice if the service had a socket unit.
-    pub(super) fn is_installed_as(&self, slice: &str) -> bool {
-        slice == self.slice
-            && self.drop_in.get().is_none_or(optional_fs::may_exist)
-            && !self.note.has_escape()
+    /// Whether the drop-in, which was last written with `slice`, must be written again before `verb`.
+    pub(super) fn needs_drop_in(&self, slice: &str, verb: Verb) -> bool {
+        let is_own = slice == self.slice;
+        // `systemctl revert` removes it.
+        let is_missing = !self.drop_in.get().is_none_or(optional_fs::may_exist);
+        match verb {
+            // It lacks the slice if the service had a socket unit.
+            Verb::Online => !is_own || is_missing || self.note.has_escape(),
+            _ => is_own && is_missing,
+        }
     }
 
     /// Removes the permission and the drop-in. Returns whether systemd must be reloaded.

@@ -79,12 +79,11 @@ impl Service {
     }
 
     /// Installs the drop-in that lets only the cluster start the unit. If that fails, the unit is managed without it.
-    /// If it has been replaced or removed since, it is installed again only for a start.
+    /// If another resource has replaced it since, it is installed again only for a start.
     async fn require_permission(&self, verb: Verb) -> Result<(), UnitError> {
         let Some(permission) = &self.permission else { return Ok(()) };
         let mut installed = permission.installed_slice.lock().await;
-        let is_usable =
-            installed.as_ref().is_some_and(|slice| verb != Verb::Online || permission.is_installed_as(slice));
+        let is_usable = installed.as_ref().is_some_and(|slice| !permission.needs_drop_in(slice, verb));
         if self.is_required.load(Ordering::Relaxed) && is_usable {
             return Ok(());
         }
