@@ -144,6 +144,9 @@ impl<'a> ReplicatedGroup<'a> {
             true => self.describe_standby_problems(&reports),
             false => describe_problems(&reports, has_primary),
         };
+        if let Some(problem) = self.describe_unrecorded_primary(view) {
+            view.replication.problems.insert(0, problem);
+        }
         view.replication.replay_secs = reports
             .iter()
             .filter_map(|(node, report)| Some((node.clone(), estimate_replay_secs(report)?)))
@@ -159,10 +162,23 @@ impl<'a> ReplicatedGroup<'a> {
     fn has_unrecorded_role(&self, node: NodeId, instance: &planner::InstanceView) -> bool {
         // An agent requests its epoch after its promotion, and a built-in type during it.
         let will_request_epoch = !instance.primary || self.tracking == ReplicaTracking::Agent;
-        let may_begin_epoch =
-            self.record.consent == Some(node) || (self.spec.promotes_stale() && will_request_epoch);
+        let promotes_stale = self.spec.promotes_stale() && will_request_epoch;
         let ownership = self.state.groups.get(&self.spec.name).and_then(|group| group.ownerships.get(&node));
-        self.record.is_distrusted && ownership.is_some_and(|it| it.primary) && !may_begin_epoch
+        ownership.is_some_and(|it| it.primary)
+            && check_node(&self.record, node, promotes_stale) == Err(RecordError::Distrusted)
+    }
+
+    /// Maintenance mode delays the demotion of a primary with [such a role](Self::has_unrecorded_role).
+    fn describe_unrecorded_primary(&self, view: &GroupView) -> Option<String> {
+        let is_unrecorded = |instance: &&planner::InstanceView| {
+            let id = self.state.node_named(&instance.node).map(|(id, _)| id);
+            instance.primary && id.is_some_and(|id| self.has_unrecorded_role(id, instance))
+        };
+        let (node, group) = (&view.instances.iter().find(is_unrecorded)?.node, &self.spec.name);
+        Some(format!(
+            "writes on {node} may be blocked, because the replica record is out of date; outside maintenance mode, \
+             the primary is demoted, and `steadfast group promote {group} --on {node} --accept-data-loss` restores it"
+        ))
     }
 
     /// A group that follows an outside primary has no problem only while all its instances are seen to stream.

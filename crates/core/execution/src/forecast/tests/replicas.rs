@@ -157,6 +157,10 @@ fn primary_with_a_distrusted_record_gives_up_its_role() {
         let reason = cluster.planned_primary().unwrap_err();
         assert!(reason.contains("--on n1 --accept-data-loss"), "{reason}");
 
+        cluster.web().maintenance = true;
+        let health = cluster.forecast_for("web").health;
+        assert!(health.degradation_reason().is_some_and(|it| it.contains("may be blocked")), "{health:?}");
+
         // The designation outlasts the demotion.
         cluster.report([Some(Disconnected), None, None]);
         assert_eq!(cluster.planned_primary().is_ok(), promotes_stale);
@@ -164,6 +168,15 @@ fn primary_with_a_distrusted_record_gives_up_its_role() {
         cluster.report([Some(Disconnected), None, None]);
         assert_eq!(cluster.planned_primary().as_deref(), Ok("n1"));
     }
+}
+
+#[test]
+fn distrusted_record_without_data_keeps_the_designation_of_its_first_primary() {
+    let mut cluster = cluster_with(database(false, 1), &[]);
+    let record = ReplicaRecord { is_distrusted: true, ..ReplicaRecord::default() };
+    cluster.state.replicas.insert("web".parse().unwrap(), record);
+    cluster.report([Some(ReplicationState::Idle), None, None]);
+    assert_eq!(cluster.planned_primary().as_deref(), Ok("n1"));
 }
 
 #[test]
