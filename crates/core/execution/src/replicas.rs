@@ -140,13 +140,7 @@ impl<'a> ReplicatedGroup<'a> {
         }
         self.describe_primary(view, &reports);
         view.replication.read_obstacles = self.find_read_obstacles();
-        view.replication.problems = match self.follows_source() {
-            true => self.describe_standby_problems(&reports),
-            false => describe_problems(&reports, has_primary),
-        };
-        if let Some(problem) = self.describe_unrecorded_primary(view) {
-            view.replication.problems.insert(0, problem);
-        }
+        view.replication.problems = self.list_problems(view, &reports, has_primary);
         view.replication.replay_secs = reports
             .iter()
             .filter_map(|(node, report)| Some((node.clone(), estimate_replay_secs(report)?)))
@@ -155,6 +149,20 @@ impl<'a> ReplicatedGroup<'a> {
             let ranked = rank_stale_replicas(&self.record, &self.candidates).into_iter();
             view.replication.last_resort = ranked.filter_map(|node| node_name(self.state, node)).collect();
         }
+    }
+
+    /// The problems of the instances, the worst first.
+    fn list_problems(
+        &self,
+        view: &GroupView,
+        reports: &[(NodeName, &ReplicationReport)],
+        has_primary: bool,
+    ) -> Vec<String> {
+        let reported = match self.follows_source() {
+            true => self.describe_standby_problems(reports),
+            false => describe_problems(reports, has_primary),
+        };
+        self.describe_unrecorded_primary(view).into_iter().chain(reported).collect()
     }
 
     /// Whether a designated primary has outlived the trust in its record, as when quorum is forced within its lease. It
