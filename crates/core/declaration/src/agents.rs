@@ -135,12 +135,14 @@ impl LocatedRoles {
 }
 
 /// Checks that at least one resource is promotable; otherwise the primary would not differ from the replicas.
-/// Built-in types and systemd units are never promotable.
+/// A systemd unit is never promotable, and a built-in type only if it replicates data.
 fn check_roles(roles: &LocatedRoles, descriptions: &TypeDescriptions, findings: &mut Findings<'_>) {
     let is_not_promotable = |kind: &TypeName| match descriptions.get(kind) {
         Some(Ok(description)) => !description.promotable,
         Some(Err(_)) => false,
-        None => kind.built_in().is_some() || kind.unit().is_some(),
+        None => {
+            (kind.built_in().is_some() && kind.facts().replica_tracking.is_none()) || kind.unit().is_some()
+        }
     };
     if !roles.kinds.is_empty() && roles.kinds.iter().all(is_not_promotable) {
         let message = format!(

@@ -195,6 +195,9 @@ fn primaries_require_promotable_resource() {
     let builtin = parse(&file_with_type("dummy", "", "primaries = 1")).unwrap();
     assert_eq!(check_agents_offline(&builtin), [], "offline planning accepts any type");
     assert_eq!(check_agents(&builtin, &TypeDescriptions::new()).len(), 1);
+    let database =
+        file_with_type("postgresql", "data_directory = \"/var/lib/postgresql/shop\"", "primaries = 1");
+    assert_eq!(check_agents(&parse(&database).unwrap(), &TypeDescriptions::new()), []);
 }
 
 #[test]
