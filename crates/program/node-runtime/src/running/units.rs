@@ -110,9 +110,12 @@ impl Units {
         self.scan_confirmations(groups);
         for (id, unit) in online {
             self.covered.remove(&id.to_string());
-            let is_in_slice = self.slice(&id).join(unit).is_dir();
             // A service whose note is unreadable is not known to be covered.
             let Ok(note) = self.read_note(&id) else { continue };
+            // The cgroup of a unit that is configured by an alias has another name.
+            let slice = self.slice(&id);
+            let is_in_slice =
+                slice.join(unit).is_dir() || (note == Some(UnitNote::ConfinedUnit) && has_service(&slice));
             let is_gated = self.adopted.get(&id).map_or(is_in_slice, |adopted| adopted.is_gated);
             match note.as_ref().and_then(UnitNote::escape) {
                 Some(Escape::Socket) => self.socket_activated.insert(id.to_string()),
@@ -150,6 +153,12 @@ impl Units {
     }
 }
 
+/// Whether a slice is known to contain the cgroup of a service.
+fn has_service(slice: &Path) -> bool {
+    let is_service = |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|it| it == "service");
+    std::fs::read_dir(slice).is_ok_and(|mut entries| entries.any(|entry| entry.is_ok_and(is_service)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -177,6 +186,8 @@ mod tests {
         let (adopted, outside) = ("/system.slice/haproxy.service", "system.slice/haproxy.service");
         assert_eq!(scanned(adopted, outside), (1, 0));
         assert_eq!(scanned(adopted, "steadfast.slice/steadfast-web:proxy.slice/haproxy.service"), (1, 0));
+        let by_alias = "steadfast.slice/steadfast-web:proxy.slice/other.service";
+        assert_eq!(scanned("confined-unit", by_alias), (1, 0));
         assert_eq!(scanned("socket-activated", outside), (0, 1));
         for bad in ["", "{", "/", "/system.slice"] {
             assert_eq!(scanned(bad, outside), (0, 0), "{bad}");

@@ -65,7 +65,9 @@ fn adopted_unit_counts_as_gated_during_its_stop() {
 fn gate_report_and_start_permission_follow_the_edits_of_a_unit() {
     let Some(cluster) = with_systemd(test_name!()) else { return };
     let [n1, n2, n3] = start_cluster(&cluster, "held", HELD_UNIT, "");
-    n2.sh(&format!("rm -r {}/held.service.d && systemctl daemon-reload", Init::UNITS));
+    let own_drop_in = format!("{}/held.service.d/90-steadfast.conf", Init::UNITS);
+    n1.sh(&format!(": >{own_drop_in} && systemctl daemon-reload"));
+    n2.sh(&format!("rm {own_drop_in} && systemctl daemon-reload"));
     let drop_in = format!("{}/held.service.d/99-edit.conf", Init::UNITS);
     let edit = |text: &str| {
         n3.write_file(&drop_in, text);
@@ -102,11 +104,28 @@ fn gate_report_and_start_permission_follow_the_edits_of_a_unit() {
     restart();
     wait_until_gated(n1);
 
-    eventually("the standby to restore its drop-in", || {
-        systemctl(n2, "show --value -p Slice held").starts_with("steadfast-")
-    });
-    systemctl(n2, "start held");
-    assert_eq!(systemctl(n2, "show --value -p ActiveState held"), "inactive\n");
+    for standby in [n1, n2] {
+        eventually("the standby to restore its drop-in", || {
+            systemctl(standby, "show --value -p Slice held").starts_with("steadfast-")
+        });
+        systemctl(standby, "start held");
+        assert_eq!(systemctl(standby, "show --value -p ActiveState held"), "inactive\n");
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn unit_that_is_configured_by_an_alias_counts_as_gated() {
+    let Some(cluster) = with_systemd(test_name!()) else { return };
+    let nodes @ [n1, _, n3] = form_cluster(&cluster, "held", HELD_UNIT);
+    for node in nodes {
+        node.sh(&format!("ln -s held.service {}/alias.service && systemctl daemon-reload", Init::UNITS));
+    }
+    apply_unit(n1, "alias", "");
+    // A stopped or starting service counts as gated too, so the daemon must first scan the running one.
+    std::thread::sleep(UnitNote::SCAN_INTERVAL * 2);
+    n3.host().kill().unwrap();
+    eventually("the takeover", || online_on(n1, "web").is_some_and(|owner| owner != "n3"));
 }
 
 /// A unit whose child remains after a stop. The child ignores SIGTERM if `/run/stubborn` exists at its start.

@@ -5,11 +5,12 @@
 //! standby node. systemd is reloaded when the drop-in is added or removed, not when the resource starts or stops.
 
 use super::note::NoteFile;
+use nonpoison::Mutex;
 use resource_api::{ResourceId, Verb};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 /// The directory of the condition files.
 const PERMISSION_DIR: &str = "/run/steadfast/permitted-units";
@@ -32,8 +33,8 @@ pub(super) struct StartPermission {
     pub(super) slice: String,
     pub(super) installed_slice: InstalledSlice,
     pub(super) note: NoteFile,
-    /// The drop-in, once it has been written.
-    drop_in: OnceLock<PathBuf>,
+    /// The path and the text of the drop-in, once it has been written.
+    drop_in: Mutex<Option<(PathBuf, String)>>,
 }
 
 impl StartPermission {
@@ -43,7 +44,7 @@ impl StartPermission {
             slice: id.slice_name(),
             installed_slice,
             note: NoteFile::new(id, run_dir),
-            drop_in: OnceLock::new(),
+            drop_in: Mutex::default(),
         }
     }
 
@@ -88,24 +89,24 @@ impl StartPermission {
              [Unit]\nConditionPathExists={}\n{order}{slice}",
             self.condition_file().display()
         );
-        let is_changed = !fs::read_to_string(&path).is_ok_and(|known| known == text);
+        let is_changed = !has_text(&path, &text);
         if is_changed {
             path.parent().map_or(Ok(()), fs::create_dir_all)?;
-            fs::write(&path, text)?;
+            fs::write(&path, &text)?;
         }
-        self.drop_in.get_or_init(|| path);
+        *self.drop_in.lock() = Some((path, text));
         Ok(is_changed)
     }
 
     /// Whether the drop-in, which was last written with `slice`, must be written again before `verb`.
     pub(super) fn needs_drop_in(&self, slice: &str, verb: Verb) -> bool {
         let is_own = slice == self.slice;
-        // `systemctl revert` removes it.
-        let is_missing = !self.drop_in.get().is_none_or(optional_fs::may_exist);
+        // `systemctl revert` removes it, and an administrator may edit it.
+        let is_damaged = self.drop_in.lock().as_ref().is_some_and(|(path, text)| !has_text(path, text));
         match verb {
             // It lacks the slice if the service had a socket unit.
-            Verb::Online => !is_own || is_missing || self.note.has_escape(),
-            _ => is_own && is_missing,
+            Verb::Online => !is_own || is_damaged || self.note.has_escape(),
+            _ => is_own && is_damaged,
         }
     }
 
@@ -122,6 +123,10 @@ impl StartPermission {
         }
         removed
     }
+}
+
+fn has_text(path: &Path, text: &str) -> bool {
+    fs::read_to_string(path).is_ok_and(|found| found == text)
 }
 
 pub(super) fn is_socket_activated(triggers: &[String]) -> bool {
