@@ -423,8 +423,7 @@ impl ExecutorInputs<'_> {
     /// Such a node can no longer start anything under the revoked ownership. A restarted daemon does not release a
     /// revoked ownership itself, so without this check a wait that only a release can end would last indefinitely.
     fn is_confirmed_stopped(&self, group: &GroupName, node: NodeId) -> bool {
-        let report = self.reports.latest(node).filter(|report| report.revision >= self.state.owned_as_of);
-        report.is_some_and(|report| {
+        self.reports.as_of(node, self.state.owned_as_of).is_some_and(|report| {
             report.groups.get(group).is_none_or(|copy| {
                 copy.open.is_none() && !copy.resources.values().any(|resource| resource.state.may_run())
             })

@@ -25,10 +25,10 @@ use crate::executor::ExecutorInputs;
 use crate::{Clock, Dispatch, Executor, Report, ReportAck, Reports, RequestKey};
 use corrections::Corrections;
 use destinations::Destinations;
-use model::stored::{ClusterState, Command};
+use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, Incarnation, Moment, NodeId, Revision};
 use planner::{NodeAvailability, Plan, Step, Takeover, View};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use view::Inputs;
@@ -187,7 +187,7 @@ impl Leader {
         let cause = match &self.last {
             _ if self.failbacks.has_elapsed(clock.boot) => Some("a failback delay elapsed".to_owned()),
             None => Some("a node assumed leadership".to_owned()),
-            Some(last) => last.cause_to_replan(&fingerprint, inputs.state),
+            Some(last) => last.cause_to_replan(&fingerprint, inputs.state, inputs.reports),
         };
         let is_due = self.executor.next_wakeup().is_some_and(|next| next <= clock.boot);
         let planned = (cause.is_some() || is_due).then(|| self.make_plan(inputs, fingerprint, cause));
@@ -232,7 +232,9 @@ impl Leader {
         };
         let dispatches = self.executor.next_dispatches(&situation, &plan);
         let has_new_steps = self.last.as_ref().is_none_or(|last| last.steps != plan.steps);
-        self.last = Some(LastPlan { fingerprint, next_ms: plan.report.next_ms, steps: plan.steps.clone() });
+        let (next_ms, awaited_reports) =
+            (plan.report.next_ms, list_awaited_reports(inputs.state, inputs.reports));
+        self.last = Some(LastPlan { fingerprint, next_ms, steps: plan.steps.clone(), awaited_reports });
         let cause = cause.filter(|cause| has_new_steps || cause != CAUSE_REPORT);
         Planned { view, plan, cause, dispatches }
     }
@@ -255,11 +257,25 @@ struct LastPlan {
     fingerprint: Fingerprint,
     next_ms: Option<u64>,
     steps: Vec<Step>,
+    /// The nodes whose revoked ownerships cannot be released before they report a newer revision. Such a report need not
+    /// contain a change, so it does not advance [`Inbox::version`].
+    awaited_reports: BTreeSet<NodeId>,
+}
+
+fn list_awaited_reports(state: &ClusterState, reports: &Reports) -> BTreeSet<NodeId> {
+    let ownerships = state.groups.values().flat_map(|group| &group.ownerships);
+    let revoked = ownerships.filter(|(_, it)| it.stage == OwnershipStage::Revoked).map(|(node, _)| *node);
+    revoked.filter(|node| reports.as_of(*node, state.owned_as_of).is_none()).collect()
 }
 
 impl LastPlan {
     /// Why this plan is out of date; `None` if it is not.
-    fn cause_to_replan(&self, current: &Fingerprint, state: &ClusterState) -> Option<String> {
+    fn cause_to_replan(
+        &self,
+        current: &Fingerprint,
+        state: &ClusterState,
+        reports: &Reports,
+    ) -> Option<String> {
         let last = &self.fingerprint;
         let changed = current.standings.iter().filter(|(id, now)| last.standings.get(*id) != Some(*now));
         let mut causes: Vec<String> = changed
@@ -276,7 +292,8 @@ impl LastPlan {
         if current.occupied < last.occupied {
             causes.push("a disk or an address was released".to_owned());
         }
-        if current.inbox_version != last.inbox_version {
+        let has_caught_up = |node: &NodeId| reports.as_of(*node, state.owned_as_of).is_some();
+        if current.inbox_version != last.inbox_version || self.awaited_reports.iter().any(has_caught_up) {
             causes.push(CAUSE_REPORT.to_owned());
         }
         let moments = self.steps.iter().filter_map(|step| step.not_before_ms).chain(self.next_ms);

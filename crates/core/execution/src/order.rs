@@ -291,6 +291,11 @@ impl Reports {
         self.0.get(&node).map(Arc::as_ref)
     }
 
+    /// The latest report of a node, if the node had applied `revision` by then.
+    pub fn as_of(&self, node: NodeId, revision: Revision) -> Option<&Report> {
+        self.latest(node).filter(|report| report.revision >= revision)
+    }
+
     /// Discards a node's report, because the node is gone or its daemon has restarted.
     pub fn forget(&mut self, node: NodeId) {
         self.0.remove(&node);

@@ -49,11 +49,12 @@ fn edits_actions_and_faults_violate_no_oracle_in_all_seeds() {
     assert!(missing.is_empty() || count < COVERAGE_SEEDS, "these never occurred: {missing:?}");
 }
 
-/// In these seeds, an edit removes a group at about the time when its owner is lost, and that node returns.
+/// In these seeds, an edit removes a group at about the time when its owner is lost, and that node returns. In
+/// the last one, its report of the revocation contains no change.
 #[test]
 #[ignore = "cargo xtask test"]
 fn removed_group_loses_its_revoked_owner() {
-    for seed in [238, 319] {
+    for seed in [238, 319, 11_400_072] {
         assert_eq!(run(seed).violation, None, "seed {seed}");
     }
 }
