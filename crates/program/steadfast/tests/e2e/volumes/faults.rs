@@ -218,7 +218,11 @@ fn volume_notices_an_unusable_mount_and_backing_files_that_reappear() {
     let cluster = own_kernels!(2 of 3);
     let [n1, n2] = start_pair(&cluster);
     n1.sh("fsfreeze --freeze /srv/data");
-    wait_for_alarm(n2, "a synced write to /srv/data has taken over");
+    // The thaw can end the degradation before it has lasted long enough for an alarm.
+    wait_for_status(n2, "the stalled write is shown", |status| {
+        let reason = service(status).and_then(|group| group.degraded.as_deref());
+        reason.is_some_and(|it| it.contains("a synced write to /srv/data has taken over"))
+    });
     n1.sh("touch /srv/data/after-the-thaw");
     wait_until_green(n1);
     n1.sh("mount -o remount,bind,ro /srv/data");
