@@ -41,7 +41,8 @@ fn power_cut_during_the_restart_of_a_primary_allows_no_start_outside_the_cluster
     for_each_version(test_name!(), |shop| {
         let (primary, _) = shop.start_database("");
         let options = format!("{DATA_DIR}/postmaster.opts");
-        let before = primary.sh(&format!("stat -c %i {options}"));
+        // The link keeps the file system from giving the same inode number to the new file.
+        let before = primary.sh(&format!("ln {options} {DATA_DIR}.old-options; stat -c %i {options}"));
         primary.ok("resource restart db/postgres");
         eventually("a new read-only file with the options", || {
             let found = primary.sh(&format!("find {options} -type f -perm 400 -size +0 -printf '%i\\n'"));
