@@ -84,8 +84,13 @@ fn watchdog_covers_a_service_with_a_packet_socket_although_it_declares_a_gate() 
     n1.wait_for_event(WatchdogArmed::ENTRY);
     let [_, n2, _] = start_app(&cluster, PACKET_SOCKET, "drill = \"off\"");
     n1.apply(&configuration("drill = \"off\"", "exclusive = \"gate\"")).ok();
-    eventually("the watchdog to protect the group", || {
-        n2.try_group("web").and_then(|group| group.protected_by).is_some_and(|it| it.as_str() == "watchdog")
+    // Before the edit, the watchdog protects the group for another reason: its emulation is a FUSE mount, which counts
+    // as shared storage. After the edit, the gate is trusted until the node has noticed the socket.
+    eventually("the watchdog to protect the group because of the packet socket", || {
+        n2.try_group("web").is_some_and(|group| {
+            group.protected_by.is_some_and(|it| it.as_str() == "watchdog")
+                && group.takeover.is_some_and(|text| text.contains("packet socket"))
+        })
     });
     signal(n1, "STOP", &["monitor", "run"]);
     wait_until_group_on(n2, "web", "n2");
