@@ -44,10 +44,13 @@ fn control_source(source: Node<'_>, action: &str) {
     run_as_postgres(source, &format!("pg_ctl -D /tmp/old -l /tmp/log -o '-k /tmp -h 0.0.0.0' {action}"));
 }
 
+/// Prepares the source as the manual does. Without `wal_keep_size`, the checkpoint for one node's base backup can remove
+/// WAL that the other node has yet to stream.
 fn create_source(source: Node<'_>) {
     run_as_postgres(
         source,
-        "initdb --no-sync -D /tmp/old; echo host replication all all scram-sha-256 >>/tmp/old/pg_hba.conf",
+        "initdb --no-sync -D /tmp/old; echo host replication all all scram-sha-256 >>/tmp/old/pg_hba.conf
+         echo wal_keep_size = 256MB >>/tmp/old/postgresql.conf",
     );
     control_source(source, "start");
     source.write_file(
