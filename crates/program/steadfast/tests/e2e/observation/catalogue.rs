@@ -589,6 +589,10 @@ fn conntrackd_recovers_from_an_outage_of_the_switch_and_is_removed_without_an_al
         firewall.nodes.iter().all(|node| node.try_sh("pgrep -x conntrackd").code == Some(1))
     });
     n1.until("no alarm", |status| status.alarms.is_empty() && status.groups.is_empty());
+    // A demotion removes this file. Without one, the agent's `stop` loops until it is killed at its timeout.
+    for node in firewall.nodes {
+        assert_eq!(node.try_sh("ls /run/resource-agents/conntrackd.*.master").stdout, "", "{}", node.name());
+    }
 }
 
 #[test]

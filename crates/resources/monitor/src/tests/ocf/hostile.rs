@@ -303,6 +303,39 @@ fn agents_set_scores_and_query_node_name_through_tools() {
 }
 
 #[test]
+fn stop_is_preceded_by_a_demotion_only_for_a_known_primary() {
+    use Verb::{Demote, Offline, Probe, Promote, Terminate, Validate};
+    // The script of an action, the calls before the stop, and the actions of the stop.
+    let cases: [(&str, &[Verb], &str); 8] = [
+        ("monitor) exit 8", &[Probe, Validate], "demote stop"),
+        ("monitor) exit 8", &[Promote, Terminate], "demote stop"),
+        ("demote) exit 1", &[Promote], "demote stop"),
+        ("demote) exec sleep 1000", &[Promote], "demote stop"),
+        ("monitor) exit 0", &[Promote, Probe], "stop"),
+        ("monitor) exit 9", &[Promote, Probe], "stop"),
+        ("demote) exit 0", &[Promote, Demote], "stop"),
+        ("stop) exit 0", &[Promote, Offline], "stop"),
+    ];
+    for (action, calls, expected) in cases {
+        let scripts = Scripts::new();
+        let log = scripts.root().join("actions");
+        let script = format!("echo $1 >>{}; case $1 in {action};; esac", log.display());
+        scripts.add_agent("x", &metadata(&["start", "stop", "promote", "demote"]), &script);
+        with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
+            open(&mut daemon, "db", "ocf:test:x", &[]).await;
+            for verb in calls {
+                daemon.call("db", *verb).await;
+            }
+            std::fs::write(&log, "").unwrap();
+            let stop = daemon.start_call("db", Offline, Duration::from_secs(8)).await;
+            assert_eq!(daemon.wait_for_outcome(stop).await, Outcome::done(), "{action} after {calls:?}");
+            let actions = std::fs::read_to_string(&log).unwrap().replace('\n', " ");
+            assert_eq!(actions.trim(), expected, "{action} after {calls:?}");
+        });
+    }
+}
+
+#[test]
 fn notes_of_agents_are_restored_in_next_monitor() {
     super::assert_tools_are_built();
     let script = "case $1 in start) crm_attribute -l reboot -n mood -v good && crm_master -v 7;; \

@@ -154,6 +154,22 @@ fn stateful_is_promoted_and_demoted_and_sets_score() {
 
 #[test]
 #[ignore = "cargo xtask test"]
+fn stateful_primary_is_stopped_without_an_ordered_demotion() {
+    if !installed("stateful_primary_is_stopped_without_an_ordered_demotion") {
+        return;
+    }
+    let state = tempfile::tempdir().unwrap();
+    with_monitor(registry(&root(), state.path()), async |mut daemon| {
+        open(&mut daemon, "stateful", "ocf:heartbeat:Stateful", &[]).await;
+        for verb in [Verb::Online, Verb::Promote, Verb::Offline] {
+            assert_eq!(daemon.call("stateful", verb).await.verdict, CallVerdict::Done, "{verb}");
+        }
+        assert_eq!(daemon.call("stateful", Verb::Probe).await.verdict, CallVerdict::NotRunning);
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
 fn delay_honours_parameters_and_is_killed_at_deadline() {
     if !installed("delay_honours_parameters_and_is_killed_at_deadline") {
         return;

@@ -11,11 +11,12 @@ use super::metadata::Metadata;
 use super::redis::Redis;
 use super::remaining_processes;
 use super::tools::{self, ToolServer};
+use crate::deadlines::GRACEFUL_STOP_TIMEOUT;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType, unimplemented};
 use nonpoison::Mutex;
 use process::{Cgroup, Job, RunResult, SpawnError};
 use resource_api::instance::as_text;
-use resource_api::{CallVerdict, Failure, Instance, Outcome, TypeDescription, Verb};
+use resource_api::{CallVerdict, Failure, Instance, Outcome, Role, TypeDescription, Verb};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -65,6 +66,7 @@ impl ResourceType for Agent {
             context: context.clone(),
             working_level_index: Mutex::new(None),
             last_clone_attributes: Mutex::default(),
+            last_role: Mutex::default(),
             redis: Redis::for_instance(instance, context),
             drbd: Drbd::for_instance(instance, context),
             log: ActionLog::new(instance.id.log_file(&context.place.run_dir)),
@@ -81,6 +83,8 @@ struct AgentResource {
     working_level_index: Mutex<Option<usize>>,
     /// The clone meta attributes of the latest action.
     last_clone_attributes: Mutex<Vec<(&'static str, String)>>,
+    /// The last known role. `None` if the resource has stopped, or if a check or a change of the role has failed.
+    last_role: Mutex<Option<Role>>,
     redis: Option<Arc<Redis>>,
     drbd: Option<Drbd>,
     log: ActionLog,
@@ -98,6 +102,9 @@ impl Resource for AgentResource {
                     Verb::Probe | Verb::LooksAlive | Verb::IsAlive => {
                         self.check_without_drill(&request, until).await
                     }
+                    Verb::Offline if self.needs_demotion(&request) => {
+                        self.demote_and_stop(&request, until).await
+                    }
                     _ => self.run_verb(&request, until).await,
                 }
             };
@@ -106,6 +113,7 @@ impl Resource for AgentResource {
                 (_, Some(drbd)) => drbd.supervise_call(request.verb, Box::pin(call)).await,
                 _ => call.await,
             };
+            self.record_role(request.verb, &outcome);
             match filesystem::find_remaining_use(&self.instance, request.verb, &outcome).await {
                 Some(why) => Outcome::failed(Failure::Generic, why).with_output(&outcome.output),
                 None => outcome,
@@ -116,7 +124,7 @@ impl Resource for AgentResource {
     fn kill_processes(self: Arc<Self>) -> Future<()> {
         Box::pin(async move {
             if let Ok(Some(cgroup)) = self.cgroup() {
-                cgroup.kill(crate::deadlines::GRACEFUL_STOP_TIMEOUT).await;
+                cgroup.kill(GRACEFUL_STOP_TIMEOUT).await;
             }
         })
     }
@@ -141,6 +149,38 @@ impl AgentResource {
                 return outcome;
             }
         }
+    }
+
+    fn record_role(&self, verb: Verb, outcome: &Outcome) {
+        *self.last_role.lock() = match (verb, outcome.verdict) {
+            (Verb::Validate | Verb::Notify | Verb::Reload, _)
+            | (Verb::Offline | Verb::Terminate, CallVerdict::Failed { .. }) => return,
+            (_, CallVerdict::Running { role }) => Some(role),
+            (Verb::Promote, CallVerdict::Done) => Some(Role::Primary),
+            _ => None,
+        };
+    }
+
+    /// Agents expect a primary to be demoted before its `stop`: `Stateful` fails otherwise, and `conntrackd` loops. No
+    /// plan orders that when a group is removed or closed. The `stop` of Redis and of DRBD handles a primary itself.
+    ///
+    /// The monitor's own stop at the expiry of the lease has no time for two actions. If the resource outlasts it, the
+    /// daemon's stop follows.
+    fn needs_demotion(&self, stop: &Request) -> bool {
+        let is_supervised = self.redis.is_some() || self.drbd.is_some();
+        *self.last_role.lock() == Some(Role::Primary)
+            && !is_supervised
+            && stop.deadline > GRACEFUL_STOP_TIMEOUT
+    }
+
+    /// Runs both actions within the request's deadline. The demotion gets most of it, because a database shuts down there.
+    async fn demote_and_stop(&self, stop: &Request, until: Instant) -> Outcome {
+        let stop_reserve = stop.deadline / 4;
+        let demotion = Request { verb: Verb::Demote, deadline: stop.deadline - stop_reserve, ..stop.clone() };
+        // The action log has the result. Only the stop decides whether the resource still runs.
+        self.run_verb(&demotion, until - stop_reserve).await;
+        let remaining = until.saturating_duration_since(Instant::now());
+        self.run_verb(&Request { deadline: remaining, ..stop.clone() }, until).await
     }
 
     fn agent_instance(&self) -> AgentInstance<'_> {
