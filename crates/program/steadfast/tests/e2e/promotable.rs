@@ -1,4 +1,4 @@
-//! The full lifecycle of promotable agents: the DRBD agent with a stand-in for its tools, and `conntrackd`.
+//! The full lifecycle of promotable agents: the DRBD agent with a stand-in for its tools, `conntrackd` and `Stateful`.
 
 // needs-packages-full: conntrackd, drbd-utils, python3, resource-agents
 
@@ -250,4 +250,45 @@ fn drbd_resource_restart_stops_and_starts_every_instance() {
     }
     wait_for("all instances run again", || DRBD_SERVICE.primary(&nodes));
     assert!(nodes[0].events_with_id(1069).is_empty(), "a restart is not a failure");
+}
+
+/// The reference agent of OCF, whose `stop` fails for a primary.
+const STATEFUL_SERVICE: Service = Service {
+    resource: "type = \"ocf:heartbeat:Stateful\"\n[group.resource.parameters]\nstate = \"/run/role\"\n",
+    prepare: "",
+    role: "sed 's/master/primary/; s/slave/replica/' /run/role 2>/dev/null || true",
+};
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn stateful_primary_stops_when_its_lease_expires_its_daemon_stops_or_its_group_is_removed() {
+    let cluster = formed!(3);
+    if !std::path::Path::new("/usr/lib/ocf/resource.d/heartbeat/Stateful").exists() {
+        return lab::skip(test_name!(), "resource-agents is not installed");
+    }
+    let nodes = cluster.all::<3>();
+    let is_stopped = |node: Node<'_>| shell(node, STATEFUL_SERVICE.role).is_empty();
+    let wait_for_primary =
+        || wait_for("all instances run and one is primary", || STATEFUL_SERVICE.primary(&nodes));
+    nodes[0].apply(&STATEFUL_SERVICE.file()).ok();
+    wait_for_primary();
+
+    for (one, other) in [(0, 1), (0, 2), (1, 2)] {
+        cluster.cut_between(nodes[one], nodes[other]);
+    }
+    eventually("all instances stop without quorum", || nodes.into_iter().all(is_stopped));
+    cluster.lab().heal().unwrap();
+
+    // The last daemon to stop has no leader that could order a demotion.
+    let primary = wait_for_primary();
+    nodes.into_iter().filter(|node| node.name() != primary.name()).for_each(Node::stop);
+    primary.stop();
+    eventually("all instances stop with their daemons", || nodes.into_iter().all(is_stopped));
+    nodes.into_iter().for_each(Node::start);
+    cluster.wait_until_settled(&nodes);
+
+    wait_for_primary();
+    nodes[0].apply("[cluster]\nname = \"shop\"\n").ok();
+    eventually("the removed instances stop", || nodes.into_iter().all(is_stopped));
+    nodes[0].until("no alarm", |status| status.alarms.is_empty());
 }
