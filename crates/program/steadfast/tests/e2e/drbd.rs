@@ -227,6 +227,10 @@ fn drbd_stale_replica_is_promoted_only_with_consent_and_split_brain_is_reported(
     first.ok(&format!("group promote data --on {} --accept-data-loss --no-wait", first.name()));
     wait_until_serving(first);
     second.sh("systemctl start steadfast");
+    wait_for_status(first, "both instances are online", |status| {
+        instances(status, |instance| instance.role.as_str() == "replica") == [second.name()]
+            && group(status, "data").is_some_and(|group| group.state.as_str() == "online")
+    });
     let alarm = wait_for_split_brain(first, second);
     let remedy: Vec<&str> = alarm.split_once("has a split brain").unwrap().1.split('`').collect();
     // As in an interactive shell: `disconnect` fails if the connection is already `StandAlone`.
