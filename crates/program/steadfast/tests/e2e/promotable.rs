@@ -287,8 +287,16 @@ fn stateful_primary_stops_when_its_lease_expires_its_daemon_stops_or_its_group_i
     nodes.into_iter().for_each(Node::start);
     cluster.wait_until_settled(&nodes);
 
+    let remove_group = || {
+        nodes[0].apply("[cluster]\nname = \"shop\"\n").ok();
+        eventually("the removed instances stop", || nodes.into_iter().all(is_stopped));
+        nodes[0].until("no alarm", |status| status.alarms.is_empty());
+    };
     wait_for_primary();
-    nodes[0].apply("[cluster]\nname = \"shop\"\n").ok();
-    eventually("the removed instances stop", || nodes.into_iter().all(is_stopped));
-    nodes[0].until("no alarm", |status| status.alarms.is_empty());
+    remove_group();
+
+    // The next monitor gets the stop before its first health check.
+    nodes[0].apply(&STATEFUL_SERVICE.file()).ok();
+    super::watchdog::signal(wait_for_primary(), "KILL", &["monitor"]);
+    remove_group();
 }

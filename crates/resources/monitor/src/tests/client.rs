@@ -67,6 +67,17 @@ async fn handshake_and_run<F: Future<Output = ()>>(
     test(client).await;
 }
 
+pub(super) async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let waited = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, waited)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+}
+
 /// The ID of the named resource in group `g`.
 pub(super) fn id(name: &str) -> ResourceId {
     ResourceId { group: "g".parse().unwrap(), resource: name.parse().unwrap() }

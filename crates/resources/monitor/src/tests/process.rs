@@ -2,7 +2,7 @@
 
 // needs-packages: python3
 
-use super::client::{Client, TEST_TIMEOUT, id, with_monitor_at};
+use super::client::{Client, TEST_TIMEOUT, id, wait_until, with_monitor_at};
 use crate::types::Registry;
 use ::process::{Cgroup, EnvironmentMarker, ProcessIdentity};
 use model::desired::Value;
@@ -10,7 +10,6 @@ use resource_api::message::{MonitorEnvironment, NoticedBy};
 use resource_api::{CallVerdict, Checks, Failure, FromMonitor, Outcome, ToMonitor, Verb};
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// No periodic checks, so every detected change comes from a kernel notification.
 const NO_CHECKS: Checks = Checks {
@@ -82,17 +81,6 @@ fn failure(outcome: &Outcome) -> Option<Failure> {
         CallVerdict::Failed { failure } => Some(failure),
         _ => None,
     }
-}
-
-async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let waited = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(TEST_TIMEOUT, waited)
-        .await
-        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
 fn kill(pid: i32, signal: Signal) {

@@ -1,5 +1,6 @@
 //! A mock resource type with scripted behaviour, which logs the calls that it receives.
 
+use super::client::wait_until;
 use crate::kind::{Future, MonitorContext, Request, Resource, ResourceType};
 use crate::types::Registry;
 use nonpoison::Mutex;
@@ -41,15 +42,6 @@ impl Script {
     fn record(&self, sign: char, verb: Verb) {
         self.log.lock().push(format!("{sign}{verb}"));
     }
-}
-
-async fn wait_until(expectation: &str, is_met: impl Fn() -> bool) {
-    let polling = async {
-        while !is_met() {
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(super::client::TEST_TIMEOUT, polling).await.expect(expectation);
 }
 
 pub(super) struct ScriptedType(pub(super) Arc<Script>);

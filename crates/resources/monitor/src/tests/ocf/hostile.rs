@@ -2,7 +2,7 @@
 
 use super::scripts::{Scripts, metadata};
 use super::{call_with, describe, failure, open, registry, wait_for_score};
-use crate::tests::client::{Client, TEST_TIMEOUT, id, with_monitor, with_monitor_at};
+use crate::tests::client::{Client, TEST_TIMEOUT, id, wait_until, with_monitor, with_monitor_at};
 use resource_api::cluster::ClusterNode;
 use resource_api::message::MonitorEnvironment;
 use resource_api::{CallVerdict, Cluster, Failure, FromMonitor, Outcome, Role, ToMonitor, Verb};
@@ -303,10 +303,14 @@ fn agents_set_scores_and_query_node_name_through_tools() {
 }
 
 #[test]
-fn stop_is_preceded_by_a_demotion_only_for_a_known_primary() {
+fn stop_is_preceded_by_a_demotion_only_for_a_healthy_primary() {
     use Verb::{Demote, Offline, Probe, Promote, Terminate, Validate};
     // The script of an action, the calls before the stop, and the actions of the stop.
-    let cases: [(&str, &[Verb], &str); 8] = [
+    let cases: [(&str, &[Verb], &str); 12] = [
+        ("monitor) exit 8", &[], "monitor demote stop"),
+        ("monitor) exit 0", &[], "monitor stop"),
+        ("monitor) exec sleep 1000", &[], "monitor stop"),
+        ("stop) ! mkdir $0.failed 2>/dev/null", &[Promote, Offline], "monitor stop"),
         ("monitor) exit 8", &[Probe, Validate], "demote stop"),
         ("monitor) exit 8", &[Promote, Terminate], "demote stop"),
         ("demote) exit 1", &[Promote], "demote stop"),
@@ -333,6 +337,27 @@ fn stop_is_preceded_by_a_demotion_only_for_a_known_primary() {
             assert_eq!(actions.trim(), expected, "{action} after {calls:?}");
         });
     }
+}
+
+#[test]
+fn instance_whose_promotion_was_cancelled_is_demoted_before_its_stop() {
+    let scripts = Scripts::new();
+    let role = scripts.root().join("primary");
+    let script = format!(
+        "role={}; case $1 in promote) touch $role; exec sleep 1000;; demote) rm $role;; \
+         monitor|stop) ! test -e $role || exit 8;; esac",
+        role.display()
+    );
+    scripts.add_agent("x", &metadata(&["start", "stop", "promote", "demote"]), &script);
+    with_monitor(registry(scripts.root(), &scripts.state_dir()), async |mut daemon| {
+        open(&mut daemon, "db", "ocf:test:x", &[]).await;
+        daemon.call("db", Verb::Probe).await;
+        let call = daemon.start_call("db", Verb::Promote, Duration::from_secs(600)).await;
+        wait_until("the promotion has taken effect", || role.exists()).await;
+        daemon.send(&ToMonitor::Cancel { call }).await;
+        daemon.wait_for_outcome(call).await;
+        assert_eq!(daemon.call("db", Verb::Offline).await, Outcome::done());
+    });
 }
 
 #[test]

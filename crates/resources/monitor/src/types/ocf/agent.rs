@@ -66,12 +66,22 @@ impl ResourceType for Agent {
             context: context.clone(),
             working_level_index: Mutex::new(None),
             last_clone_attributes: Mutex::default(),
-            last_role: Mutex::default(),
+            known_role: Mutex::new(KnownRole::Unknown),
             redis: Redis::for_instance(instance, context),
             drbd: Drbd::for_instance(instance, context),
             log: ActionLog::new(instance.id.log_file(&context.place.run_dir)),
         }))
     }
+}
+
+/// The role of a resource as far as the monitor knows it. It decides whether a demotion precedes the stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KnownRole {
+    /// This monitor has not observed the resource yet, or a change of the role has begun since it did.
+    Unknown,
+    Primary,
+    /// A replica, stopped or failed. A failed agent would probably fail the demotion too, and delay the failover.
+    Other,
 }
 
 struct AgentResource {
@@ -83,8 +93,7 @@ struct AgentResource {
     working_level_index: Mutex<Option<usize>>,
     /// The clone meta attributes of the latest action.
     last_clone_attributes: Mutex<Vec<(&'static str, String)>>,
-    /// The last known role. `None` if the resource has stopped, or if a check or a change of the role has failed.
-    last_role: Mutex<Option<Role>>,
+    known_role: Mutex<KnownRole>,
     redis: Option<Arc<Redis>>,
     drbd: Option<Drbd>,
     log: ActionLog,
@@ -95,6 +104,10 @@ impl Resource for AgentResource {
         // The caller's timeout starts now, so it includes the time for fetching the metadata.
         let until = Instant::now() + request.deadline;
         Box::pin(async move {
+            // A cancelled call records no result.
+            if matches!(request.verb, Verb::Promote | Verb::Demote) {
+                *self.known_role.lock() = KnownRole::Unknown;
+            }
             let call = async {
                 match request.verb {
                     Verb::Terminate => self.terminate(&request).await,
@@ -102,7 +115,7 @@ impl Resource for AgentResource {
                     Verb::Probe | Verb::LooksAlive | Verb::IsAlive => {
                         self.check_without_drill(&request, until).await
                     }
-                    Verb::Offline if self.needs_demotion(&request) => {
+                    Verb::Offline if self.may_need_demotion(&request).await => {
                         self.demote_and_stop(&request, until).await
                     }
                     _ => self.run_verb(&request, until).await,
@@ -152,12 +165,13 @@ impl AgentResource {
     }
 
     fn record_role(&self, verb: Verb, outcome: &Outcome) {
-        *self.last_role.lock() = match (verb, outcome.verdict) {
+        *self.known_role.lock() = match (verb, outcome.verdict) {
             (Verb::Validate | Verb::Notify | Verb::Reload, _)
             | (Verb::Offline | Verb::Terminate, CallVerdict::Failed { .. }) => return,
-            (_, CallVerdict::Running { role }) => Some(role),
-            (Verb::Promote, CallVerdict::Done) => Some(Role::Primary),
-            _ => None,
+            (_, CallVerdict::Running { role: Role::Primary }) | (Verb::Promote, CallVerdict::Done) => {
+                KnownRole::Primary
+            }
+            _ => KnownRole::Other,
         };
     }
 
@@ -166,21 +180,36 @@ impl AgentResource {
     ///
     /// The monitor's own stop at the expiry of the lease has no time for two actions. If the resource outlasts it, the
     /// daemon's stop follows.
-    fn needs_demotion(&self, stop: &Request) -> bool {
+    async fn may_need_demotion(&self, stop: &Request) -> bool {
         let is_supervised = self.redis.is_some() || self.drbd.is_some();
-        *self.last_role.lock() == Some(Role::Primary)
-            && !is_supervised
-            && stop.deadline > GRACEFUL_STOP_TIMEOUT
+        if is_supervised || stop.deadline <= GRACEFUL_STOP_TIMEOUT {
+            return false;
+        }
+        let known_role = *self.known_role.lock();
+        match known_role {
+            KnownRole::Unknown => self.metadata().await.is_some_and(|known| known.description.promotable),
+            KnownRole::Primary => true,
+            KnownRole::Other => false,
+        }
     }
 
-    /// Runs both actions within the request's deadline. The demotion gets most of it, because a database shuts down there.
+    /// Probes the role if it is unknown, demotes a primary, and stops the resource, all before `until`. The demotion gets
+    /// most of the time, because a database shuts down there.
     async fn demote_and_stop(&self, stop: &Request, until: Instant) -> Outcome {
-        let stop_reserve = stop.deadline / 4;
-        let demotion = Request { verb: Verb::Demote, deadline: stop.deadline - stop_reserve, ..stop.clone() };
-        // The action log has the result. Only the stop decides whether the resource still runs.
-        self.run_verb(&demotion, until - stop_reserve).await;
-        let remaining = until.saturating_duration_since(Instant::now());
-        self.run_verb(&Request { deadline: remaining, ..stop.clone() }, until).await
+        let run_step = |verb, until: Instant| async move {
+            let deadline = until.saturating_duration_since(Instant::now());
+            self.run_verb(&Request { verb, deadline, ..stop.clone() }, until).await
+        };
+        let quarter = stop.deadline / 4;
+        if *self.known_role.lock() == KnownRole::Unknown {
+            self.record_role(Verb::Probe, &run_step(Verb::Probe, until - quarter * 3).await);
+        }
+        if *self.known_role.lock() == KnownRole::Primary {
+            *self.known_role.lock() = KnownRole::Unknown;
+            // The action log has the result. Only the stop decides whether the resource still runs.
+            run_step(Verb::Demote, until - quarter).await;
+        }
+        run_step(Verb::Offline, until).await
     }
 
     fn agent_instance(&self) -> AgentInstance<'_> {
