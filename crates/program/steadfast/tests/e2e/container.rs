@@ -50,6 +50,12 @@ fn install(nodes: &[Node<'_>]) {
     }
 }
 
+/// Prepares nodes of a formed cluster for [`configuration`], so that applying it causes no election during the test.
+fn prepare(nodes: &[Node<'_>]) {
+    nodes[0].change_profile("patient");
+    install(nodes);
+}
+
 /// Selects `cni` or `netavark` on a node, before Podman has run there.
 fn select_backend(node: Node<'_>, backend: &str) {
     node.write_file(

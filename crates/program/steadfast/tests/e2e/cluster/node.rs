@@ -1,7 +1,7 @@
 //! One node of a test cluster: [`cluster_driver::Node`] with assertions, waits and the types of the API.
 
 use super::in_process::InProcessHost;
-use super::{CommandOutput, WAIT_TIMEOUT, eventually, wait_for};
+use super::{CommandOutput, NAME, WAIT_TIMEOUT, eventually, wait_for};
 use api::{GroupStatus, Status};
 use cluster_driver::{CompletedCommand, Installation, NodeConfig, SOCKET};
 use lab::{Daemon, Host, HostCommand};
@@ -351,6 +351,15 @@ impl<'c> Node<'c> {
     /// Applies a cluster configuration.
     pub(crate) fn apply(self, text: &str) -> CommandOutput {
         self.run_with("apply --file -", text)
+    }
+
+    /// Selects a profile in a cluster without groups, and waits for the election that follows a few seconds later.
+    pub(crate) fn change_profile(self, profile: &str) {
+        let count_elections = || self.events(&format!("--id {}", events::LeaderChanged::ENTRY.id)).len();
+        let earlier_elections = count_elections();
+        self.apply(&format!("[cluster]\nname = \"{NAME}\"\nprofile = \"{profile}\"\n")).ok();
+        eventually("the election after the change of profile", || count_elections() > earlier_elections);
+        self.until("a leader", |status| status.quorum.has && status.leader.is_some());
     }
 
     /// Returns the events that `steadfast events` lists with `options`.

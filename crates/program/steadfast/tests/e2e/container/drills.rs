@@ -1,6 +1,6 @@
 //! A standby drills a container, and the image that runs is compared with the one that a takeover would start.
 
-use super::{IMAGE, configuration, containers, install, sh};
+use super::{IMAGE, configuration, containers, prepare, sh};
 use crate::e2e::cluster::Node;
 use crate::e2e::failover::wait_until_group_on;
 use api::{ProtectionState, Status};
@@ -28,7 +28,7 @@ fn broken_image_under_the_same_tag_on_all_nodes_removes_the_protection() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     sh(n1, OVERLAY_STORAGE);
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.apply(&configuration(PARAMETERS)).ok();
     wait_until_group_on(n1, "web", "n2");
     for node in ["n1", "n2"] {
@@ -65,7 +65,7 @@ fn damaged_layer_on_a_standby_and_a_hang_on_the_owner_are_noticed() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
     sh(n1, OVERLAY_STORAGE);
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.apply(&configuration("ports = [\"8080:8080\"]\nvolumes = [\"/srv/data:/data:ro\"]")).ok();
     wait_until_group_on(n1, "web", "n2");
     let wait_for_alarm = |words: &str| {

@@ -3,8 +3,8 @@
 // needs-packages-full: dbus, firewalld
 
 use super::{
-    CONTAINER, NETAVARK, configuration, containers, has_cni_or_skip, install, request, select_backend, sh,
-    wrap_program,
+    CONTAINER, NETAVARK, configuration, containers, has_cni_or_skip, install, prepare, request,
+    select_backend, sh, wrap_program,
 };
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
@@ -62,7 +62,7 @@ fn check_backend(cluster: &Cluster, backend: &str) {
     for node in [n1, n2] {
         select_backend(node, backend);
     }
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n2.sh(&format!("cp /lib/systemd/system/nftables.service {}; systemctl daemon-reload", Init::UNITS));
     n2.sh("systemctl start nftables");
     serve_http(client);
@@ -108,7 +108,7 @@ fn forwarding_is_restored_after_a_firewall_reload_with_netavark() {
 fn forwarding_is_restored_after_a_reload_of_firewalld() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n2.sh("firewall-offline-cmd --add-port=7400/tcp --add-port=7400/udp; mkdir -p /run/dbus");
     n2.host()
         .command("dbus-daemon")
@@ -137,7 +137,7 @@ fn container_fails_over_if_its_forwarding_cannot_be_restored() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
     select_backend(n2, "netavark");
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.apply(&configuration(PUBLISHED).replace("100 in 15m", "1 in 15m")).ok();
     wait_until_group_on(n1, "web", "n2");
     wrap_program(n2, NETAVARK, "case $* in *setup*) exit 1; esac; exec $real \"$@\"");

@@ -1,6 +1,6 @@
 //! The lease gate blocks all traffic of a container that nothing can stop.
 
-use super::{CONTAINER, configuration, install, sh, wait_until_gated};
+use super::{CONTAINER, configuration, prepare, sh, wait_until_gated};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
 use crate::e2e::watchdog::signal;
@@ -66,7 +66,7 @@ fn call_published_ports(client: Node<'_>) {
 fn gate_blocks_all_traffic_of_a_container_on_a_frozen_node() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     for node in [n1, n2] {
         node.write_file("/srv/probe.py", include_str!("probe.py"));
     }

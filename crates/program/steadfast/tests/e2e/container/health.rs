@@ -1,7 +1,7 @@
 //! Health checks when a published port is closed, or when the container, the command or Podman hangs.
 
 use super::lifecycle::{STATELESS, wait_for_replacement};
-use super::{CONTAINER, configuration, containers, install, sh};
+use super::{CONTAINER, configuration, containers, prepare, sh};
 use crate::e2e::cluster::eventually;
 use events::{GroupDegraded, ResourceFailed};
 
@@ -10,7 +10,7 @@ use events::{GroupDegraded, ResourceFailed};
 fn wrong_published_port_raises_an_alarm_although_the_health_command_succeeds() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     let correct = configuration(&format!(
         "{STATELESS}\nhealth_command = [\"sh\", \"-c\", \":\"]\nstop_timeout = \"1s\""
     ));
@@ -34,7 +34,7 @@ fn wrong_published_port_raises_an_alarm_although_the_health_command_succeeds() {
 fn exit_is_detected_without_a_health_command_after_conmon_was_killed() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.apply(&configuration(STATELESS)).ok();
     let first = wait_for_replacement(n2, client, "");
     // A stopped `podman run` misses the exit in every version.
@@ -50,7 +50,7 @@ fn exit_is_detected_without_a_health_command_after_conmon_was_killed() {
 fn container_that_hangs_is_restarted_by_its_health_check() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     let check = "health_command = [\"wget\", \"-q\", \"-O\", \"/dev/null\", \"http://127.0.0.1:8080/\"]\n\
         health_interval = \"1s\"\nhealth_failures = 2\nstop_timeout = \"1s\"";
     n1.apply(&configuration(&format!("{STATELESS}\n{check}"))).ok();
@@ -67,7 +67,7 @@ fn container_that_hangs_is_restarted_by_its_health_check() {
 fn health_command_is_killed_at_its_timeout_and_a_stalled_podman_is_no_failure() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     let check = r#"
 health_command = ["sh", "-c", "echo >>/data/checks; ! busybox rm /data/hang || busybox sleep 1000"]
 health_interval = "1s"

@@ -1,6 +1,6 @@
 //! A node is ready for a container only if it has the owner's image.
 
-use super::{IMAGE, configuration, containers, install, sh};
+use super::{IMAGE, configuration, containers, install, prepare, sh};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
 use events::ImageNotReady;
@@ -21,7 +21,7 @@ fn wait_for_alarm(node: Node<'_>, words: &str) {
 fn standby_without_the_image_of_the_owner_is_not_ready() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    install(&[n2]);
+    prepare(&[n2]);
     let warnings = n1.apply(&configuration("")).exited(0).stderr;
     assert!(warnings.contains("web/app cannot start on n1: ") && warnings.contains(IMAGE), "{warnings}");
     wait_until_group_on(n1, "web", "n2");

@@ -1,8 +1,8 @@
 //! Starting, adopting, recovering and removing containers.
 
 use super::{
-    CONTAINER, NETAVARK, configuration, containers, has_cni_or_skip, install, request, select_backend, sh,
-    wait_patiently, wait_until_gated, wrap_program,
+    CONTAINER, NETAVARK, configuration, containers, has_cni_or_skip, install, prepare, request,
+    select_backend, sh, wait_patiently, wait_until_gated, wrap_program,
 };
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for};
 use crate::e2e::failover::{online_on, wait_until_group_on};
@@ -51,7 +51,7 @@ fn assert_nothing_left(node: Node<'_>) {
 fn container_is_configured_adopted_and_recovered() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.run_with("secret set token", "t0ken-value").ok();
     n1.run_with("secret set key", "line-one\nline-two").ok();
     n1.apply(&configuration(SERVICE)).ok();
@@ -89,7 +89,7 @@ fn container_is_configured_adopted_and_recovered() {
 fn container_stays_with_local_volumes_unless_configured_otherwise() {
     let cluster = formed!(3 of 4);
     let [n1, n2, n3, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     let local = configuration(&STATELESS.replace("false", "true"));
     n1.write_file("/root/next.toml", &local);
     eventually("apply prints the hint", || {
@@ -128,7 +128,7 @@ fn container_stays_with_local_volumes_unless_configured_otherwise() {
 fn interrupt_start(cluster: &Cluster, backend: &str, program: &str, script: &str) {
     let [n1, n2, _, client] = cluster.all();
     select_backend(n2, backend);
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     wrap_program(n2, program, script);
     n1.apply(&configuration(STATELESS).replace("\"n1\", ", "")).ok();
     eventually("Podman hangs", || sh(n2, "ls /root").contains("hung"));
@@ -165,7 +165,7 @@ fn interrupted_start_leaves_no_rules_of_cni() {
 fn container_that_was_killed_with_its_conmon_is_removed_by_the_first_stop() {
     let cluster = formed!(3 of 4);
     let [n1, n2, _, client] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.apply(&configuration(STATELESS)).ok();
     let first = wait_for_replacement(n2, client, "");
     n2.sh("echo 1 >/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/$(podman ps --format '{{.Pid}}')/cgroup)/cgroup.kill");

@@ -1,6 +1,6 @@
 //! Host names, and the names under which the containers of a group reach each other.
 
-use super::{IMAGE, configuration, containers, install, sh};
+use super::{IMAGE, configuration, containers, prepare, sh};
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::failover::wait_until_group_on;
 
@@ -28,7 +28,7 @@ fn read_in(node: Node<'_>, container: &str, path: &str) -> String {
 fn containers_of_a_group_reach_each_other_by_name() {
     let cluster = formed!(3);
     let [n1, n2, _] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     let clone = format!(
         "[[group]]\nname = \"other\"\npossible_owners = [\"n1\", \"n2\"]\n[group.clones]\nmax = 2\n\
          [[group.resource]]\nname = \"cache\"\ntype = \"container\"\nimage = \"{IMAGE}\"\n"

@@ -1,6 +1,6 @@
 //! Shared memory, capabilities and limits.
 
-use super::{CONTAINER, configuration, containers, install, request, sh, wait_patiently};
+use super::{CONTAINER, configuration, containers, install, prepare, request, sh, wait_patiently};
 use crate::e2e::cluster::Node;
 use crate::e2e::failover::{online_on, wait_until_group_on};
 use crate::e2e::watchdog::signal;
@@ -23,7 +23,7 @@ fn read_in_container(node: Node<'_>, path: &str) -> String {
 fn options_apply_to_the_container_and_pass_a_drill() {
     let cluster = formed!(3);
     let [n1, n2, _] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.apply(&configuration(OPTIONS)).ok();
     wait_until_group_on(n1, "web", "n2");
     let found = read_in_container(n2, "/proc/1/status /proc/1/limits /proc/mounts");

@@ -1,6 +1,6 @@
 //! A node whose Podman cannot start containers is no successor.
 
-use super::{configuration, install};
+use super::{configuration, prepare};
 use crate::e2e::failover::wait_until_group_on;
 use api::Status;
 
@@ -17,7 +17,7 @@ fn is_reported(status: &Status) -> bool {
 fn standby_without_crun_is_not_ready_until_it_is_repaired() {
     let cluster = formed!(3);
     let [n1, n2, n3] = cluster.all();
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     n1.sh(USE_RUNC);
     n2.apply(&configuration("stop_timeout = \"1s\"")).ok();
     wait_until_group_on(n3, "web", "n2");

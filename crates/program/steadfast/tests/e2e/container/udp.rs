@@ -1,6 +1,6 @@
 //! A UDP client that keeps its source port reaches each new container.
 
-use super::{configuration, install, select_backend};
+use super::{configuration, prepare, select_backend};
 use crate::e2e::cluster::eventually;
 use crate::e2e::failover::wait_until_group_on;
 use events::ContainerNetworkRepaired;
@@ -72,7 +72,7 @@ fn udp_client_is_served_after_a_restart_a_firewall_reload_and_a_move() {
         select_backend(node, "netavark");
         node.sh(stateful);
     }
-    install(&[n1, n2]);
+    prepare(&[n1, n2]);
     let client = Client::start(client.within(|| UdpSocket::bind("0.0.0.0:0").unwrap()));
     n1.apply(&configuration(ECHO)).ok();
     wait_until_group_on(n1, "web", "n2");
