@@ -50,6 +50,15 @@ pub(crate) fn wait_until_group_on(observer: Node<'_>, name: &str, node: &str) {
     });
 }
 
+/// Restarts a resource of `web` on `owner`, and waits until the group is online again. The command returns before the stop.
+pub(crate) fn restart_and_wait(observer: Node<'_>, resource: &str, owner: Node<'_>) {
+    let count_restarts = || owner.events_with_id(events::ResourceRestarting::ENTRY.id).len();
+    let earlier_restarts = count_restarts();
+    observer.ok(&format!("resource restart web/{resource}"));
+    eventually("the restart to begin", || count_restarts() > earlier_restarts);
+    wait_until_group_on(observer, "web", owner.name());
+}
+
 /// Applies `file` to a three-node cluster and moves `web` to n3. Returns a referee that watches the virtual IP from the
 /// fourth host, which is not a member.
 pub(crate) fn start_serving(cluster: &Cluster, file: &str) -> Referee {

@@ -7,7 +7,7 @@ use super::{
     select_backend, sh, wrap_program,
 };
 use crate::e2e::cluster::{Cluster, NAME, Node, eventually};
-use crate::e2e::failover::wait_until_group_on;
+use crate::e2e::failover::{restart_and_wait, wait_until_group_on};
 use crate::e2e::mixed_versions::Released;
 use events::{ContainerNetworkRepaired, ResourceFailed};
 use lab::Init;
@@ -69,8 +69,7 @@ fn check_backend(cluster: &Cluster, backend: &str) {
     n1.apply(&configuration(&format!("{PUBLISHED}{WORKER}"))).ok();
     wait_until_group_on(n1, "web", "n2");
     n2.sh(OUTGOING);
-    n1.ok("resource restart web/worker");
-    wait_until_group_on(n1, "web", "n2");
+    restart_and_wait(n1, "worker", n2);
 
     let commands = [
         "systemctl reload nftables",
@@ -172,7 +171,6 @@ fn container_of_the_released_version_keeps_running_and_is_repaired() {
     n1.wait_for_event(ContainerNetworkRepaired::ENTRY);
     assert_repaired(n1, client, "nft flush ruleset");
     assert_eq!((containers(n1), host_name()), (first.clone(), first));
-    n1.ok("resource restart web/app");
-    wait_until_group_on(n1, "web", "n1");
+    restart_and_wait(n1, "app", n1);
     assert_eq!(host_name(), "web-app");
 }

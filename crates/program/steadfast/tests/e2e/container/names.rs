@@ -2,7 +2,7 @@
 
 use super::{IMAGE, configuration, containers, prepare, sh};
 use crate::e2e::cluster::{Node, eventually};
-use crate::e2e::failover::wait_until_group_on;
+use crate::e2e::failover::{restart_and_wait, wait_until_group_on};
 
 /// `app` exits unless it reaches `db` at its start.
 fn two_containers(db: &str, more: &str) -> String {
@@ -47,8 +47,7 @@ fn containers_of_a_group_reach_each_other_by_name() {
 
     // `app` gets a new address, and `db` keeps running.
     let hosts = read_in(n2, "web-db", "/etc/hosts");
-    n1.ok("resource restart web/app");
-    wait_until_group_on(n1, "web", "n2");
+    restart_and_wait(n1, "app", n2);
     assert_ne!(read_in(n2, "web-db", "/etc/hosts"), hosts);
     assert!(reaches(n2, "db", "app"));
 

@@ -2,7 +2,7 @@
 
 use super::{configuration, prepare, select_backend};
 use crate::e2e::cluster::eventually;
-use crate::e2e::failover::wait_until_group_on;
+use crate::e2e::failover::{restart_and_wait, wait_until_group_on};
 use events::ContainerNetworkRepaired;
 use std::net::UdpSocket;
 use std::sync::Arc;
@@ -78,8 +78,7 @@ fn udp_client_is_served_after_a_restart_a_firewall_reload_and_a_move() {
     wait_until_group_on(n1, "web", "n2");
     client.wait_for_responses("the start");
 
-    n1.ok("resource restart web/app");
-    wait_until_group_on(n1, "web", "n2");
+    restart_and_wait(n1, "app", n2);
     client.wait_for_responses("a restart");
 
     n2.sh(&format!("nft flush ruleset; {stateful}"));
