@@ -525,6 +525,7 @@ impl ExecutorInputs<'_> {
             group: names.runtime_group(&step.group).clone(),
             resource: step.resource.as_ref().map(|name| names.runtime_resource(&step.group, name).clone()),
             generation,
+            incarnation: self.reports.latest(node).map(|report| report.incarnation),
             revision: self.state.owned_as_of.max(self.state.configured_as_of()),
             reason: step.reason.clone(),
             stays_primary: step.action == Action::Demote && is_promoted_again(plan, step),

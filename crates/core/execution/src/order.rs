@@ -23,6 +23,10 @@ pub struct Order {
     pub resource: Option<ResourceName>,
     /// The generation of the ownership. A node that owns the group in another generation refuses the order.
     pub generation: Generation,
+    /// The incarnation of the report on which the order is based, if any. A daemon that has restarted since refuses the
+    /// order: its predecessor's last report asks for a drain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<Incarnation>,
     /// The node must have applied this revision of the database before it acts.
     pub revision: Revision,
     /// The reason for the step, for events and logs.

@@ -121,6 +121,7 @@ impl LocalPlan {
         let steps = self.list_due_steps().filter(|step| step.action != Action::Acquire).cloned();
         let to_order = |Step { action, group, resource, reason, .. }| Order {
             generation: generation_of(&group),
+            incarnation: None,
             action,
             group,
             resource,

@@ -158,12 +158,14 @@ fn order_release(
     node: NodeId,
     generation: Generation,
 ) -> Option<(RequestKey, Dispatch)> {
-    let is_closed = inputs.reports.latest(node)?.groups.get(group).is_none_or(|it| it.open.is_none());
+    let report = inputs.reports.latest(node)?;
+    let is_closed = report.groups.get(group).is_none_or(|it| it.open.is_none());
     let order = Order {
         action: Action::Release,
         group: inputs.state.runtime_names.runtime_group(group).clone(),
         resource: None,
         generation,
+        incarnation: Some(report.incarnation),
         revision: inputs.state.owned_as_of,
         reason: "another node has started the group without quorum".to_owned(),
         stays_primary: false,

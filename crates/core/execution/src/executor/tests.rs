@@ -278,7 +278,10 @@ impl PromotionFixture {
         };
         let summarize = |dispatch: Dispatch| match dispatch {
             Dispatch::SetPrimary { node, primary, .. } => format!("write {node} {primary}"),
-            Dispatch::Order { node, order } => format!("{} {node}", order.action),
+            Dispatch::Order { node, order } => {
+                assert_eq!(order.incarnation, self.reports.latest(node).map(|report| report.incarnation));
+                format!("{} {node}", order.action)
+            }
             other => format!("{other:?}"),
         };
         self.executor

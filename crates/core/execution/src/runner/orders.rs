@@ -25,6 +25,9 @@ pub enum OrderError {
         /// The generation that this node owns, if any.
         held: Option<Generation>,
     },
+    /// The leader has not received a report from this daemon yet.
+    #[error("the order was planned before the daemon of this node restarted")]
+    WrongIncarnation,
     /// The group, resource or action is unknown.
     #[error("{0} is not known on this node")]
     Unknown(String),
@@ -48,6 +51,9 @@ impl Runner {
     ///
     /// Fails if the ownership, the lease or the current state does not permit the order.
     pub fn execute_order(&mut self, clock: Clock, order: &Order) -> Result<u64, OrderError> {
+        if order.incarnation.is_some_and(|planned_for| planned_for != self.incarnation) {
+            return Err(OrderError::WrongIncarnation);
+        }
         let held = self.ownerships.generation(&order.group);
         let is_closed = self.groups.get(&order.group).is_some_and(|local| local.phase().is_closed());
         let needs_no_ownership = matches!(order.action, Action::Stop | Action::Probe)

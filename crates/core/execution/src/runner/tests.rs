@@ -53,6 +53,19 @@ fn resource(name: &str) -> ResourceName {
     ResourceName::new(name).unwrap()
 }
 
+fn order_for_web(action: Action, name: Option<&str>, generation: u64) -> Order {
+    Order {
+        action,
+        group: group("web"),
+        resource: name.map(resource),
+        generation: Generation(generation),
+        incarnation: None,
+        revision: Revision(0),
+        reason: "it was ordered".to_owned(),
+        stays_primary: false,
+    }
+}
+
 fn spec(kinds: &[(&str, &str)]) -> ClusterSpec {
     let mut before = None;
     let mut resources = Vec::new();
@@ -208,16 +221,7 @@ impl TestNode {
     }
 
     fn order(&mut self, action: Action, name: Option<&str>, generation: u64) -> Result<u64, OrderError> {
-        let order = Order {
-            action,
-            group: group("web"),
-            resource: name.map(resource),
-            generation: Generation(generation),
-            revision: Revision(0),
-            reason: "it was ordered".to_owned(),
-            stays_primary: false,
-        };
-        let result = self.runner.execute_order(self.clock, &order);
+        let result = self.runner.execute_order(self.clock, &order_for_web(action, name, generation));
         self.execute_effects();
         result
     }
@@ -400,22 +404,26 @@ fn owned_group_found_running_is_opened_with_first_lease() {
 }
 
 #[test]
+fn order_that_was_planned_for_the_previous_daemon_is_refused() {
+    let mut node = TestNode::running(&spec(&[("app", "dummy")]));
+    let stop_for = |incarnation| Order { incarnation, ..order_for_web(Action::Stop, Some("app"), 1) };
+    let refusal = node.runner.execute_order(node.clock, &stop_for(Some(Incarnation([2; 8]))));
+    assert_eq!((refusal, node.state("app")), (Err(OrderError::WrongIncarnation), State::Online));
+    // The leaders of earlier releases name no incarnation.
+    for incarnation in [None, Some(node.runner.report(0).incarnation)] {
+        node.runner.execute_order(node.clock, &stop_for(incarnation)).unwrap();
+        assert_eq!(node.state("app"), State::Stopping);
+    }
+}
+
+#[test]
 fn gate_error_fails_start_and_releases_group() {
     let spec = spec(&[("ip", "ip-address")]);
     let mut node = TestNode::new();
     node.apply_ownership(1, &spec, Some(1));
     node.finish_call(&Outcome::not_running());
     node.heartbeat(1);
-    let order = Order {
-        action: Action::Start,
-        group: group("web"),
-        resource: Some(resource("ip")),
-        generation: Generation(1),
-        revision: Revision(0),
-        reason: String::new(),
-        stays_primary: false,
-    };
-    node.runner.execute_order(node.clock, &order).unwrap();
+    node.runner.execute_order(node.clock, &order_for_web(Action::Start, Some("ip"), 1)).unwrap();
     let effects = node.runner.take_effects();
     let Some(Effect::OpenGate { ownership: group_gen, .. }) = effects.first() else { panic!("{effects:?}") };
     node.runner.on_gate_opened(node.clock, group_gen, Err("no room".to_owned()));

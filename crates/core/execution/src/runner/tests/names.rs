@@ -63,13 +63,8 @@ fn start_is_refused_until_the_node_has_the_revision_that_it_was_planned_for() {
     node.order(Action::Stop, Some("d"), 1).unwrap();
     node.finish_call(&Outcome::done());
     let order = crate::Order {
-        action: Action::Start,
-        group: group("web"),
-        resource: Some(resource("d")),
-        generation: model::Generation(1),
         revision: node.runner.revision().next(),
-        reason: String::new(),
-        stays_primary: false,
+        ..super::order_for_web(Action::Start, Some("d"), 1)
     };
     let refused = node.runner.execute_order(node.clock, &order).unwrap_err().to_string();
     assert!(refused.contains("has not applied revision"), "{refused}");

@@ -34,9 +34,7 @@ impl TestNode {
     }
 
     fn order_demotion(&mut self, stays_primary: bool) {
-        let (group, generation, revision) = (group("web"), Generation(1), Revision(0));
-        let (action, resource, reason) = (Action::Demote, None, String::new());
-        let order = Order { action, group, resource, generation, revision, reason, stays_primary };
+        let order = Order { stays_primary, ..order_for_web(Action::Demote, None, 1) };
         self.runner.execute_order(self.clock, &order).unwrap();
         self.execute_effects();
     }
@@ -233,15 +231,7 @@ fn group_does_not_start_beside_a_primary_that_is_being_demoted() {
     assert_eq!(node.finish_call(&Outcome::not_running()), "probe disk");
 
     node.order_demotion(false);
-    let start = Order {
-        action: Action::Start,
-        group: group("app"),
-        resource: Some(resource("disk")),
-        generation: Generation(2),
-        revision: Revision(0),
-        reason: String::new(),
-        stays_primary: false,
-    };
+    let start = Order { group: group("app"), ..order_for_web(Action::Start, Some("disk"), 2) };
     let refusal = node.runner.execute_order(node.clock, &start).unwrap_err();
     assert_eq!(refusal.to_string(), "the primary of web is being demoted");
     node.finish_all_calls();
