@@ -92,3 +92,24 @@ fn killed_daemon_in_maintenance_keeps_only_its_lease_and_reports_the_stopped_gro
     n1.until("the group is online", |status| status.groups[0].state.as_str() == "online");
     assert_eq!(cluster.nodes().filter(|node| is_running(*node)).count(), 1);
 }
+
+/// The last report of the previous daemon asks for a drain. The leader plans with it only in some rounds.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn group_keeps_running_if_maintenance_ends_before_the_restarted_daemon_has_reported() {
+    let cluster = formed!(3);
+    let [n1, _, n3] = cluster.all();
+    // The node must not count as down while its daemon restarts.
+    n1.change_profile("patient");
+    n1.apply(&FILE.replace("[cluster]\n", "[cluster]\nprofile = \"patient\"\n")).ok();
+    wait_until_group_on(n1, "web", "n3");
+    for round in 0..15 {
+        n3.ok("maintenance on");
+        n3.stop();
+        n3.start();
+        eventually("n3 has quorum", || n3.run("maintenance off").code == Some(0));
+        cluster.wait_until_settled(&cluster.all::<3>());
+        wait_until_group_on(n1, "web", "n3");
+        assert_eq!(starts(n3), 1, "round {round}");
+    }
+}
