@@ -103,7 +103,9 @@ fn file_share_witness_lets_one_half_survive_loss_or_partition() {
     wait_for_votes(n3, 3);
 
     [n1, n2].into_iter().for_each(boot);
-    wait_for_votes(n1, 5);
+    // Until n1 has caught up, it shows the five votes from before its crash.
+    wait_for_votes(n3, 5);
+    cluster.wait_until_settled(&[n1, n2, n3, n4]);
     n1.ok("group move web --to n1");
     wait_online_on(n1, n1);
     cluster.wait_until_settled(&[n1, n2, n3, n4]);
