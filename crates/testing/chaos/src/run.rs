@@ -79,6 +79,8 @@ struct Run<'a> {
     last_resource_failure: Option<Duration>,
     /// When a node last reported an unstable resource.
     last_instability: Option<Duration>,
+    /// When the test last removed a typo from the service on each node.
+    service_repairs: BTreeMap<HostId, Duration>,
 
     /// The latest responses; a node that did not respond is absent.
     statuses: BTreeMap<HostId, Status>,
@@ -167,6 +169,7 @@ impl<'a> Run<'a> {
             last_action: timeline.now(),
             last_resource_failure: None,
             last_instability: None,
+            service_repairs: BTreeMap::new(),
             statuses: BTreeMap::new(),
             statuses_polled: Duration::ZERO,
             last_seen_write: None,

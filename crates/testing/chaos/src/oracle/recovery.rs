@@ -114,9 +114,11 @@ pub(crate) fn find_problem(topology: Topology, statuses: &BTreeMap<HostId, Statu
     })
 }
 
-/// The arguments of the command that an alarm advises because the group has recently failed on its successor.
-pub(crate) fn find_clear_command(status: &Status) -> Option<&str> {
-    let alarm = status.alarms.iter().find(|alarm| alarm.text.contains("has recently failed on that node"))?;
+/// The arguments of the command that an alarm advises because the group has recently failed on `successor`.
+pub(crate) fn find_clear_command(status: &Status, successor: HostId) -> Option<&str> {
+    let phrases = ["has recently failed on that node".to_owned(), format!("a repair on {successor} ")];
+    let alarm =
+        status.alarms.iter().find(|alarm| phrases.iter().all(|phrase| alarm.text.contains(phrase)))?;
     let mut commands = alarm.text.split('`').filter_map(|quoted| quoted.strip_prefix("steadfast "));
     commands.find(|command| command.starts_with("resource clear "))
 }
@@ -175,13 +177,12 @@ mod tests {
 
     #[test]
     fn failures_are_cleared_only_for_a_successor_that_has_failed() {
-        let status =
-            |cause| Status::healthy("n1").with_alarm(&format!("{cause}; `steadfast resource clear web/app`"));
-        assert_eq!(
-            find_clear_command(&status("the group has recently failed on that node")),
-            Some("resource clear web/app")
-        );
-        assert_eq!(find_clear_command(&status("group web is down")), None);
+        let remedy = "a repair on n2 (see `steadfast logs web/app`), then `steadfast resource clear web/app`";
+        let status = |cause| Status::healthy("n1").with_alarm(&format!("{cause}; remedy: {remedy}"));
+        let failed = status("the group has recently failed on that node");
+        assert_eq!(find_clear_command(&failed, N2), Some("resource clear web/app"));
+        assert_eq!(find_clear_command(&failed, N1), None);
+        assert_eq!(find_clear_command(&status("group web is down"), N2), None);
     }
 
     #[test]

@@ -166,11 +166,17 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Follows the alarm about a successor on which the test has exhausted the restarts of the service. Failed starts make
-    /// no resource unstable, and must be cleared by the cluster itself.
+    /// Follows the alarm about a successor on which the test has exhausted the restarts of the service: by making it
+    /// unstable, or with a typo on that node, where the group need not start again. All other failed starts must be
+    /// cleared by the cluster itself.
     fn clear_exceeded_restart_limit(&self) {
-        if self.last_instability.is_some_and(|at| self.timeline.now() < at + RESTART_LIMIT_PERIOD)
-            && let Some(command) = self.leader().and_then(|(_, status)| recovery::find_clear_command(status))
+        let is_recent = |at: &Duration| self.timeline.now() < *at + RESTART_LIMIT_PERIOD;
+        let was_unstable = self.last_instability.as_ref().is_some_and(is_recent);
+        let nodes = self.cluster.topology.nodes().iter();
+        let mut suspects =
+            nodes.filter(|node| was_unstable || self.service_repairs.get(node).is_some_and(is_recent));
+        if let Some((_, status)) = self.leader()
+            && let Some(command) = suspects.find_map(|node| recovery::find_clear_command(status, *node))
             && self.administer(command).is_ok()
         {
             self.timeline.print(format_args!("  run `steadfast {command}`, as the alarm advises"));

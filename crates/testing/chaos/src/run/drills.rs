@@ -48,9 +48,13 @@ impl Run<'_> {
     }
 
     /// Returns whether the node could be reached.
-    pub(super) fn repair_service(&self, node: HostId) -> bool {
+    pub(super) fn repair_service(&mut self, node: HostId) -> bool {
         let file = self.cluster.workload.drilled_file.unwrap_or_default();
-        self.is_running(node)
-            && self.cluster.shell(node, &format!("sed -i '/^{TYPO}$/d' {file}; sync")).is_ok()
+        let is_repaired = self.is_running(node)
+            && self.cluster.shell(node, &format!("sed -i '/^{TYPO}$/d' {file}; sync")).is_ok();
+        if is_repaired {
+            self.service_repairs.insert(node, self.timeline.now());
+        }
+        is_repaired
     }
 }
