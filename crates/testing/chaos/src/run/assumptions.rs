@@ -106,10 +106,18 @@ impl Run<'_> {
     }
 
     /// The last byte stays, because the referee identifies a host by it.
+    ///
+    /// The kernel is told to announce the host's IPv6 addresses, to which the host names resolve. A replica could
+    /// otherwise send to the old MAC address for longer than the recovery deadline. IPv4 addresses are not announced,
+    /// because that is the daemon's job for the virtual IP.
     pub(super) fn change_mac_address(&mut self, node: HostId, step: &Step) -> Result<(), Error> {
         let is_watched = step.settle && self.is_undisturbed();
         let (interface, variant) = (Network::First.interface(), step.number % 255 + 1);
-        let command = format!("ip link set dev {interface} address 02:99:00:{variant:02x}:00:{:02x}", node.0);
+        let command = format!(
+            "echo 1 >/proc/sys/net/ipv6/conf/{interface}/ndisc_notify
+             ip link set dev {interface} address 02:99:00:{variant:02x}:00:{:02x}",
+            node.0
+        );
         self.report(self.cluster.shell(node, &command));
         if !is_watched {
             return Ok(());
