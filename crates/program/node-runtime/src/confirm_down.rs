@@ -62,6 +62,7 @@ pub async fn check_target(node: &LocalMember, name: &NodeName) -> Result<(), Pro
 }
 
 /// Fails if any reachable member receives heartbeats from `member`. Only its link to this node may have failed.
+/// Also fails while the leader counts `member` as up, because it would assign the released groups to it again.
 async fn require_silence(
     node: &LocalMember,
     state: &ClusterState,
@@ -72,9 +73,14 @@ async fn require_silence(
         DownMember::Current(name) => state.node_named(name).map(|(id, _)| id),
         DownMember::Former(id) => Some(*id),
     };
-    match liveness::query_members(node, id.as_slice()).await.sightings.first() {
-        Some(sighting) => Err(sighting.to_problem(node, "no group was released")),
-        None => Ok(()),
+    let evidence = liveness::query_members(node, id.as_slice()).await;
+    match (evidence.sightings.first(), member) {
+        (Some(sighting), _) => Err(sighting.to_problem(node, "no group was released")),
+        (None, DownMember::Current(name)) if evidence.is_up_at_leader => {
+            let text = format!("the leader has not noticed the loss of {name} yet; no group was released");
+            Err(Problem::new(ProblemKind::Conflict, text).next(format!("steadfast node confirm-down {name}")))
+        }
+        (None, _) => Ok(()),
     }
 }
 

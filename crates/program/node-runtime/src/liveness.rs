@@ -33,6 +33,9 @@ pub struct HeartbeatReport {
     uptime_ms: u64,
     /// The age of the latest heartbeat or request, by sender.
     ages_ms: BTreeMap<NodeId, u64>,
+    /// The peers that a node counts as up, which it may do for longer than their ages suggest. A witness lists none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    up: BTreeSet<NodeId>,
 }
 
 impl HeartbeatReport {
@@ -41,7 +44,7 @@ impl HeartbeatReport {
         let now = clock::moment();
         let age_ms = |at: Moment| u64::try_from(now.since(at).as_millis()).unwrap_or(u64::MAX);
         let ages_ms = incarnations.last_messages().map(|(node, at)| (node, age_ms(at))).collect();
-        Self { uptime_ms: age_ms(started), ages_ms }
+        Self { uptime_ms: age_ms(started), ages_ms, up: BTreeSet::new() }
     }
 
     fn into_ages(self) -> HeartbeatAges {
@@ -56,13 +59,16 @@ pub(crate) struct Evidence {
     pub(crate) sightings: Vec<Sighting>,
     /// The members and tiebreakers that show all of the nodes to be silent.
     pub(crate) silent_at: BTreeSet<NodeId>,
+    /// Whether the leader counts one of the nodes as up, and so may still assign groups to it.
+    pub(crate) is_up_at_leader: bool,
     /// Whether a source must be observed for longer.
     is_undecided: bool,
 }
 
 /// This node's response to [`HEARTBEAT_AGES`].
 pub fn own_report(node: &LocalMember) -> HeartbeatReport {
-    node.incarnations(|incarnations| HeartbeatReport::new(incarnations, node.liveness.started))
+    let report = node.incarnations(|incarnations| HeartbeatReport::new(incarnations, node.liveness.started));
+    HeartbeatReport { up: node.peers(|peers| peers.up_nodes().collect()), ..report }
 }
 
 /// The tiebreaker whose record a leader updates while a node is unreachable.
@@ -84,7 +90,11 @@ async fn query_once(
     let reports = responses.into_iter().filter_map(|(id, report)| Some((id, report.ok()?)));
     let own = node.id().map(|id| (id, own_report(node)));
     let (mut evidence, silence) = (Evidence::default(), node.heartbeat_timers().silence);
+    let leader = node.quorum().leader;
     for (observer, report) in reports.chain(own) {
+        if Some(observer) == leader {
+            evidence.is_up_at_leader = targets.iter().any(|target| report.up.contains(target));
+        }
         let (ages, mut are_all_silent) = (report.into_ages(), true);
         for target in targets {
             let liveness = ages.evaluate(*target, recent, silence);
@@ -115,7 +125,7 @@ async fn query_once(
 }
 
 /// Queries the reachable members until one receives a new heartbeat from one of `targets`, or all show them to be
-/// silent. This takes at most about twice the failure detection timeout.
+/// silent and the leader counts them as down. This takes at most about twice the failure detection timeout.
 pub(crate) async fn query_members(node: &LocalMember, targets: &[NodeId]) -> Evidence {
     // A witness with a full disk sends no heartbeats, but still receives them.
     let is_reachable = |member: &MemberHint| member.witness || node.is_up(member.id);
@@ -123,7 +133,8 @@ pub(crate) async fn query_members(node: &LocalMember, targets: &[NodeId]) -> Evi
     loop {
         let elapsed = clock::moment().since(started);
         let evidence = query_once(node, is_reachable, targets, elapsed).await;
-        if !evidence.is_undecided || !evidence.sightings.is_empty() || elapsed > timeout {
+        let must_wait = evidence.is_undecided || evidence.is_up_at_leader;
+        if !must_wait || !evidence.sightings.is_empty() || elapsed > timeout {
             return evidence;
         }
         tokio::time::sleep(QUERY_RETRY_DELAY).await;

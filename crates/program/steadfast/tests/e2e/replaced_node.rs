@@ -1,7 +1,13 @@
-//! A lost node whose group waits for confirmation is evicted, and a new node joins under its name.
+//! A lost node whose group waits for confirmation: it is confirmed at once, or evicted and replaced under its name.
 
+use crate::e2e::cluster::eventually;
 use crate::e2e::failover::{online_on, wait_until_group_on};
+use api::NodeState;
 use events::{NodeConfirmedDown, TakeoverNotSafe};
+use std::time::Duration;
+
+/// Long enough for a daemon to notice that it has stalled, and shorter than the lease.
+const STALL: Duration = Duration::from_millis(600);
 
 /// Nothing protects `db`, so it is not taken over automatically.
 const FILE: &str = r#"
@@ -63,4 +69,25 @@ fn confirm_down_releases_the_groups_of_the_former_member_but_not_of_the_new_one(
     cluster.wait_until_settled(&[n1, n2, n3]);
     n2.run("node confirm-down n3").refused(&["it is sending heartbeats"]);
     n2.ok("node confirm-down n3-former-3");
+}
+
+/// A leader that still counts the node as up would give the released group back to it.
+#[test]
+#[ignore = "cargo xtask test"]
+fn confirm_down_on_a_follower_waits_until_the_leader_has_noticed_the_loss() {
+    let cluster = formed!(3);
+    let [leader, follower, owner] = cluster.all();
+    leader.apply(FILE).ok();
+    wait_until_group_on(follower, "db", "n3");
+    cluster.cut_between(follower, owner);
+    follower.until("the follower has lost the owner", |status| {
+        status.nodes.iter().any(|it| it.state == NodeState::Down)
+    });
+    owner.host().kill().unwrap();
+    // A stall restarts the leader's failure detection timeout. The follower stalls too, so that it starts no election.
+    [follower, leader].iter().for_each(|node| node.host().freeze().unwrap());
+    std::thread::sleep(STALL);
+    [leader, follower].iter().for_each(|node| node.host().thaw().unwrap());
+    eventually("the confirmation to be accepted", || follower.run("node confirm-down n3").code == Some(0));
+    eventually("the takeover", || online_on(follower, "db").is_some_and(|node| node != "n3"));
 }
