@@ -75,12 +75,7 @@ struct Run<'a> {
     undetectable: Vec<Range<Duration>>,
     episode: Episode,
     last_action: Duration,
-    /// The end of the latest episode in which the test made a resource fail.
-    last_resource_failure: Option<Duration>,
-    /// When a node last reported an unstable resource.
-    last_instability: Option<Duration>,
-    /// When the test last removed a typo from the service on each node.
-    service_repairs: BTreeMap<HostId, Duration>,
+    past_failures: checks::PastFailures,
 
     /// The latest responses; a node that did not respond is absent.
     statuses: BTreeMap<HostId, Status>,
@@ -167,9 +162,7 @@ impl<'a> Run<'a> {
             undetectable: Vec::new(),
             episode: Episode::default(),
             last_action: timeline.now(),
-            last_resource_failure: None,
-            last_instability: None,
-            service_repairs: BTreeMap::new(),
+            past_failures: checks::PastFailures::default(),
             statuses: BTreeMap::new(),
             statuses_polled: Duration::ZERO,
             last_seen_write: None,
@@ -261,7 +254,7 @@ impl<'a> Run<'a> {
             let status = if self.is_running(node) { self.cluster.status(node)? } else { None };
             let status = status.map(Status::without_instability);
             if status.as_ref().is_some_and(|status| status.has_unstable_resource) {
-                self.last_instability = Some(requested);
+                self.past_failures.last_instability = Some(requested);
             }
             let text = |status: Option<&Status>| {
                 status.map_or_else(|| "no response".to_owned(), ToString::to_string)

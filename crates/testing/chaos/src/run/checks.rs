@@ -1,6 +1,6 @@
 //! Waits for the reaction that the current state requires: recovery, service, an alarm, or the forecast outcome.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -45,6 +45,17 @@ const OWN_KERNEL_REPLY_DELAY: Duration = Duration::from_millis(250);
 #[derive(Deserialize)]
 struct Credential {
     name: String,
+}
+
+/// The causes of resource failures that the cluster may still remember after a recovery.
+#[derive(Debug, Default)]
+pub(super) struct PastFailures {
+    /// The end of the latest episode in which the test made a resource fail.
+    last_resource_failure: Option<Duration>,
+    /// When a node last reported an unstable resource.
+    pub(super) last_instability: Option<Duration>,
+    /// When the test last removed a typo from the service on each node.
+    pub(super) service_repairs: BTreeMap<HostId, Duration>,
 }
 
 impl Run<'_> {
@@ -160,7 +171,7 @@ impl Run<'_> {
         })?;
         self.timeline.print(format_args!("  recovered after {:.1?}", self.timeline.now() - self.last_action));
         if self.episode.has_resource_failure() {
-            self.last_resource_failure = Some(self.timeline.now());
+            self.past_failures.last_resource_failure = Some(self.timeline.now());
         }
         self.episode = Episode::default();
         Ok(())
@@ -171,10 +182,11 @@ impl Run<'_> {
     /// cleared by the cluster itself.
     fn clear_exceeded_restart_limit(&self) {
         let is_recent = |at: &Duration| self.timeline.now() < *at + RESTART_LIMIT_PERIOD;
-        let was_unstable = self.last_instability.as_ref().is_some_and(is_recent);
+        let was_unstable = self.past_failures.last_instability.as_ref().is_some_and(is_recent);
         let nodes = self.cluster.topology.nodes().iter();
-        let mut suspects =
-            nodes.filter(|node| was_unstable || self.service_repairs.get(node).is_some_and(is_recent));
+        let mut suspects = nodes.filter(|node| {
+            was_unstable || self.past_failures.service_repairs.get(node).is_some_and(is_recent)
+        });
         if let Some((_, status)) = self.leader()
             && let Some(command) = suspects.find_map(|node| recovery::find_clear_command(status, *node))
             && self.administer(command).is_ok()
@@ -188,7 +200,10 @@ impl Run<'_> {
         let rename = self.renames.unacknowledged.as_ref().map(|_| "the rename is not accepted".to_owned());
         let outage = || (!self.is_served_since(self.last_action)).then(|| "the service is down".to_owned());
         let may_be_unstable = self.episode.has_resource_failure()
-            || self.last_resource_failure.is_some_and(|at| self.timeline.now() < at + INSTABILITY_TIME_MAX);
+            || self
+                .past_failures
+                .last_resource_failure
+                .is_some_and(|at| self.timeline.now() < at + INSTABILITY_TIME_MAX);
         let is_unstable = self.statuses.values().any(|status| status.has_unstable_resource);
         let stale =
             (is_unstable && !may_be_unstable).then(|| "a resource is reported as unstable".to_owned());

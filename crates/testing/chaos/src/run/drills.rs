@@ -53,7 +53,7 @@ impl Run<'_> {
         let is_repaired = self.is_running(node)
             && self.cluster.shell(node, &format!("sed -i '/^{TYPO}$/d' {file}; sync")).is_ok();
         if is_repaired {
-            self.service_repairs.insert(node, self.timeline.now());
+            self.past_failures.service_repairs.insert(node, self.timeline.now());
         }
         is_repaired
     }
