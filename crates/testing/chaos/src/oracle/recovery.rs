@@ -116,9 +116,13 @@ pub(crate) fn find_problem(topology: Topology, statuses: &BTreeMap<HostId, Statu
 
 /// The arguments of the command that an alarm advises because the group has recently failed on `successor`.
 pub(crate) fn find_clear_command(status: &Status, successor: HostId) -> Option<&str> {
-    let phrases = ["has recently failed on that node".to_owned(), format!("a repair on {successor} ")];
+    let is_cause = |text: &str| {
+        let is_retry_due = text.contains("has recently failed on that node")
+            && text.contains(&format!("a repair on {successor} "));
+        is_retry_due || text.contains(&format!(" times on {successor} (next retry in "))
+    };
     let alarm =
-        status.alarms.iter().find(|alarm| phrases.iter().all(|phrase| alarm.text.contains(phrase)))?;
+        status.alarms.iter().find(|alarm| alarm.text.contains(" is unprotected") && is_cause(&alarm.text))?;
     let mut commands = alarm.text.split('`').filter_map(|quoted| quoted.strip_prefix("steadfast "));
     commands.find(|command| command.starts_with("resource clear "))
 }
@@ -177,12 +181,17 @@ mod tests {
 
     #[test]
     fn failures_are_cleared_only_for_a_successor_that_has_failed() {
-        let remedy = "a repair on n2 (see `steadfast logs web/app`), then `steadfast resource clear web/app`";
-        let status = |cause| Status::healthy("n1").with_alarm(&format!("{cause}; remedy: {remedy}"));
-        let failed = status("the group has recently failed on that node");
-        assert_eq!(find_clear_command(&failed, N2), Some("resource clear web/app"));
-        assert_eq!(find_clear_command(&failed, N1), None);
-        assert_eq!(find_clear_command(&status("group web is down"), N2), None);
+        let status =
+            |state, cause| Status::healthy("n1").with_alarm(&format!("group web is {state}: {cause}"));
+        for cause in [
+            "the group has recently failed on that node; remedy: a repair on n2 (see `steadfast logs web/app`), then \
+             `steadfast resource clear web/app`",
+            "`app` recently failed 4 times on n2 (next retry in 4 min, or after `steadfast resource clear web/app`)",
+        ] {
+            assert_eq!(find_clear_command(&status("unprotected", cause), N2), Some("resource clear web/app"));
+            assert_eq!(find_clear_command(&status("unprotected", cause), N1), None);
+            assert_eq!(find_clear_command(&status("down", cause), N2), None);
+        }
     }
 
     #[test]
