@@ -12,7 +12,7 @@ use crate::error::{Context as _, Error};
 use crate::oracle::Violation;
 use crate::schedule::{BrokenAssumption, Role, Step};
 use crate::status::Status;
-use crate::topology::{HostId, MEMBERS};
+use crate::topology::{CLIENT_HOST, HostId, MEMBERS};
 
 const DATA_FILES_LOST_EVENT: u32 = 20310;
 const PATH_PROBE_FAILED_EVENT: u32 = 20430;
@@ -110,6 +110,9 @@ impl Run<'_> {
     /// The kernel is told to announce the host's IPv6 addresses, to which the host names resolve. A replica could
     /// otherwise send to the old MAC address for longer than the recovery deadline. IPv4 addresses are not announced,
     /// because that is the daemon's job for the virtual IP.
+    ///
+    /// The record store drops its ARP entry for the host's own address. It would otherwise depend on the host's next ARP
+    /// broadcast, which Linux ignores for an entry that changed in the last second (`locktime`).
     pub(super) fn change_mac_address(&mut self, node: HostId, step: &Step) -> Result<(), Error> {
         let is_watched = step.settle && self.is_undisturbed();
         let (interface, variant) = (Network::First.interface(), step.number % 255 + 1);
@@ -119,6 +122,7 @@ impl Run<'_> {
             node.0
         );
         self.report(self.cluster.shell(node, &command));
+        self.report(self.cluster.shell(CLIENT_HOST, &format!("ip neigh flush to {}", node.address())));
         if !is_watched {
             return Ok(());
         }
