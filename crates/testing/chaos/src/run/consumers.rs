@@ -15,6 +15,9 @@ const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The copies of a physical slot advance by whole segments.
 const WAL_SEGMENT_BYTES: u64 = 16 << 20;
 
+/// The copy of a logical slot becomes usable when the slot passes such a snapshot, which the server logs only every 15 s.
+const LOG_STANDBY_SNAPSHOT: &str = "SELECT pg_log_standby_snapshot()";
+
 impl Run<'_> {
     fn acknowledged_records(&self) -> BTreeSet<u64> {
         writes::select_durable(&self.client.all_writes(0), None)
@@ -89,6 +92,7 @@ impl Run<'_> {
             self.slots.check_loss()?;
             self.timeline.print("  the subscriber's slot was lost, as the status had warned");
             consumers.resubscribe(cluster)?;
+            self.await_copies_of_new_slot(consumers)?;
         }
         let acknowledged = self.acknowledged_records();
         self.await_success(CATCH_UP_TIMEOUT, |run| {
@@ -97,8 +101,7 @@ impl Run<'_> {
                 &acknowledged,
                 &consumers.read_records(cluster, Server::Subscriber)?,
             )?;
-            // A copy becomes usable when the slot passes such a snapshot, which the server logs only every 15 s.
-            consumers.query(cluster, Server::Primary, "SELECT pg_log_standby_snapshot()")?;
+            consumers.query(cluster, Server::Primary, LOG_STANDBY_SNAPSHOT)?;
             let is_copied =
                 run.statuses.values().all(|status| status.replicas().all(|it| it.missing_slots.is_empty()));
             is_copied.then_some(()).ok_or_else(|| {
@@ -107,6 +110,22 @@ impl Run<'_> {
         })?;
         self.slots = Default::default();
         Ok(())
+    }
+
+    /// Asks the instances, because the status misses no copy of a slot until the primary's next check has found that slot.
+    fn await_copies_of_new_slot(&mut self, consumers: &Consumers) -> Result<(), Error> {
+        let cluster = self.cluster;
+        let sql = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'records' AND NOT temporary";
+        self.await_success(CATCH_UP_TIMEOUT, |_| {
+            consumers.query(cluster, Server::Primary, LOG_STANDBY_SNAPSHOT)?;
+            for &node in cluster.topology.nodes() {
+                if consumers.query(cluster, Server::Instance(node), sql)? == "0" {
+                    let text = format!("{node} has no copy of the subscriber's new slot");
+                    return Err(Violation::NotRecovered(text).into());
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Restores the first backup from the archive. It must have every acknowledged record.
