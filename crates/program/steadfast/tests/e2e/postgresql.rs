@@ -23,6 +23,7 @@ mod shutdown;
 mod stalls;
 mod standby_site;
 mod storage;
+mod truncated_wal;
 
 use crate::e2e::cluster::{Cluster, Node, eventually, wait_for, wait_for_within};
 use serde_json::Value;

@@ -56,6 +56,7 @@ mod role_file;
 mod roles;
 mod rollout;
 mod server;
+mod short_segments;
 mod shutdown;
 mod slots;
 mod source;

@@ -60,23 +60,6 @@ fn replica_with_damaged_data_names_the_cause_and_is_cloned_again_on_request() {
 
 #[test]
 #[ignore = "cargo xtask test --full"]
-fn replica_with_empty_wal_files_rejoins_or_names_the_remedy() {
-    for_each_version(test_name!(), |shop| {
-        let (primary, replica) = shop.start_database("");
-        shop.assert_no_row_is_lost();
-        replica.power_off();
-        replica.host().start().unwrap();
-        replica.sh(&format!("truncate -s 0 {DATA_DIR}/pg_wal/0*[0-9A-F]"));
-        shop.wait_until_stale(replica);
-        replica.start();
-        follow_clone_remedy(shop, replica);
-        assert!(!primary.ok("events").contains("no output"));
-        shop.write_during(|| primary.power_off());
-    });
-}
-
-#[test]
-#[ignore = "cargo xtask test --full"]
 fn clone_command_without_progress_is_ended_and_the_primary_is_copied() {
     for_each_version(test_name!(), |shop| {
         // On its own file system, no other test changes the free space.

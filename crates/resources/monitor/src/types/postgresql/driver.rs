@@ -16,8 +16,8 @@ use super::shutdown::{self, RESTART_TIMEOUT};
 use super::spec::Spec;
 use super::upkeep::Upkeep;
 use super::{
-    archive, clone, commits, pid_file, preflight, promotion, remote, repair, replay, restore, roles, slots,
-    standby, start, start_guard,
+    archive, clone, commits, pid_file, preflight, promotion, remote, repair, replay, restore, roles,
+    short_segments, slots, standby, start, start_guard,
 };
 use crate::types::record_channel::RecordChannel;
 use model::Moment;
@@ -470,6 +470,7 @@ impl Driver {
         epoch: u64,
     ) -> OperationResult<()> {
         if self.server.has_session() {
+            short_segments::repair_wal_files_of_standby(&mut self.server).await?;
             // The checkpoint after the promotion would remove the WAL that a rewind of the former primary needs.
             drop(slots::ensure_replica_slots(&mut self.server, view).await);
         }

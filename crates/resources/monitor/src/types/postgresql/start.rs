@@ -1,5 +1,6 @@
 //! Prepares a start of the server, and finds the cause of one that has failed.
 
+use super::control_data::ControlData;
 use super::data_dir::{self, Marker};
 use super::files::read_tail;
 use super::host::find_error;
@@ -7,6 +8,7 @@ use super::minimums::{self, Minimum};
 use super::operation::OperationResult;
 use super::rollout::{Rollout, Started};
 use super::server::Server;
+use super::short_segments::repair_wal_files;
 use super::{access, config, generated, linked_dirs, preflight, restore, rollout, standby, start_guard};
 use process::Job;
 use replica_supervision::{StartMode, StartOptions};
@@ -77,6 +79,7 @@ pub(super) async fn prepare_start(
     generated::write_file(host, config::TARGETS_FILE, &targets)?;
     let (mode, files_dir) = (options.mode, host.files_dir.clone());
     host.with_data_dir(move |dir| prepare_data_dir(dir, &files_dir, mode)).await?;
+    repair_wal_files(server, ControlData::read(host).await?.segment_bytes).await?;
     let minimums = minimums::find_unmet_minimums(server, view.peers.len()).await;
     let settings = render_settings(options, &minimums);
     rollout.started = Started { config: Some(user), minimums, options: options.clone() };
