@@ -204,16 +204,22 @@ impl Cluster {
     }
 }
 
+/// The number of events that the report of a failed test shows for each node.
+const REPORTED_EVENTS: usize = 25;
+
 impl Drop for Cluster {
-    /// Prints the status of every node if the test failed, while the daemons still run. The lab prints their logs.
+    /// Prints the status and the last events of every node if the test failed, while the daemons still run. The lab prints
+    /// their logs, except those of daemons that systemd started.
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;
         }
         for node in self.nodes() {
-            let status = node.status_report();
+            let name = node.name();
+            let status = node.output_for_report("status");
+            let events = node.output_for_report(&format!("events --node {name} --limit {REPORTED_EVENTS}"));
             // A failed write to standard error cannot be reported anywhere.
-            let _ = writeln!(std::io::stderr(), "--- {}: status of {}\n{status}", self.test, node.name());
+            let _ = writeln!(std::io::stderr(), "--- {}: status of {name}\n{status}\n{events}", self.test);
         }
     }
 }

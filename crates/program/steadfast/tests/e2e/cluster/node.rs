@@ -383,16 +383,16 @@ impl<'c> Node<'c> {
         wait_for(&what, || self.events_with_id(entry.id).pop())
     }
 
-    /// Returns the output of `steadfast status`, or the reason why it is unavailable, for the report of a failed test.
-    pub(super) fn status_report(self) -> String {
+    /// Returns the output of a command, or the reason why it is unavailable, for the report of a failed test.
+    pub(super) fn output_for_report(self, arguments: &str) -> String {
         if self.in_process().is_some() {
-            let output = self.run("status");
+            let output = self.run(arguments);
             return output.stdout + &output.stderr;
         }
         if !self.host().is_up() || self.host().is_frozen() {
             return "the host is down or frozen\n".to_owned();
         }
-        match self.driver().client_command(PROGRAM).arg("status").output() {
+        match self.driver().client_command(PROGRAM).args(words(arguments)).output() {
             Ok(output) => String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
             Err(error) => error.to_string(),
         }
