@@ -333,9 +333,11 @@ impl Runner {
     }
 
     fn update_records(&mut self, clock: Clock) {
-        if self.lease_remaining(clock).is_zero() {
+        let remaining = self.lease_remaining(clock);
+        if remaining.is_zero() {
             return;
         }
+        self.records.record_lease(clock.boot.plus(remaining));
         let as_of = self.revision();
         for command in
             self.records.take_due_commands(clock.boot, self.me, self.incarnation, as_of, &self.groups)

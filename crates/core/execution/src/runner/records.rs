@@ -29,6 +29,9 @@ pub(super) struct Records {
     /// The groups whose withdrawal waits for this node.
     withdrawn: Vec<GroupName>,
     next_proposal: Moment,
+    /// The expiry of this daemon's first lease, until which it ends no grace period. A lease can arrive before the leader
+    /// has received a heartbeat, and the leader would revoke the ownership of a node that still counts as down.
+    first_lease_expiry: Option<Moment>,
 }
 
 /// The database record of an instance on this node.
@@ -66,6 +69,10 @@ impl Records {
         self.withdrawn = withdrawn.map(|(group, _)| group.clone()).collect();
         let lost = state.reservations.former_owners.iter().filter(|former| former.node == me);
         self.lost_disk_groups = lost.map(|former| (former.group.clone(), former.generation)).collect();
+    }
+
+    pub(super) fn record_lease(&mut self, expiry: Moment) {
+        self.first_lease_expiry.get_or_insert(expiry);
     }
 
     pub(super) fn is_in_maintenance(&self, group: &GroupName) -> bool {
@@ -130,6 +137,7 @@ impl Records {
             }
             if let Some(previous) = record.grace_for
                 && previous != incarnation
+                && self.first_lease_expiry.is_some_and(|expiry| now >= expiry)
                 && local_groups.phase(group) == Phase::Open(record.generation)
             {
                 groups.push((group.clone(), previous));

@@ -85,6 +85,10 @@ fn next_daemon_shortens_deadline_before_ending_grace_period() {
     assert!(node.calls.is_empty(), "the daemon waits for a leader until the grace period ends");
     assert_eq!(node.next_proposals(), [], "the gate still had the extended deadline");
     assert_eq!(deadline(&node), lease(&node));
+    // The first lease lasts 1.4 s, and these heartbeats are 0.5 s apart.
+    for _ in 0..2 {
+        assert_eq!(node.next_proposals(), [], "the leader may still count this node as down");
+    }
     let groups = vec![(group("web"), PREVIOUS_DAEMON)];
     assert_eq!(node.next_proposals(), [Command::EndRestartGrace { node: NodeId(1), groups }]);
     assert_eq!((node.state("ip"), node.notices()), (State::Online, Vec::new()));
