@@ -104,6 +104,12 @@ pub enum Action {
     },
     /// Ends the sessions that may delay a promotion.
     EndConflicts,
+    /// Ends a pause of replay that an administrator has requested.
+    ResumeReplay,
+    /// Repairs the files of the log, as far as that needs no other node.
+    RepairLog,
+    /// Makes [`crate::Gap::DamagedLog`] durable. The promotion then fails.
+    MarkDamagedLog,
     /// Records the role, and then does the same as [`Self::MarkReady`].
     BecomePrimary,
     /// Makes commits wait for these replicas.

@@ -6,7 +6,7 @@
 use crate::action::{Action, StartOptions, Urgency};
 use crate::context::Context;
 use crate::decision::{Decision, require_clone_source, require_fact, require_source, take_action};
-use crate::query::{Contents, Facts, Query};
+use crate::query::{Contents, Facts, Gap, Query};
 use model::Moment;
 use model::stored::{DataIdentity, LogPosition};
 use replication::repair::{Repair, choose_repair};
@@ -24,6 +24,8 @@ pub(crate) struct Data {
     pub(crate) rewound_in: Option<u64>,
     /// The data is from a backup, and has not caught up yet. If it is replaced, the next clone uses the primary.
     pub(crate) is_from_backup: bool,
+    /// The end of the last complete record that a server is known to have received into this log.
+    pub(crate) received_end: Option<u64>,
     /// The reason why the data must be replaced as soon as this node has left the in-sync set.
     pub(crate) replacement: Option<String>,
     /// The replacement waits until this time, because the primary has not answered.
@@ -88,9 +90,12 @@ impl Data {
         let markers = require_fact(&facts.markers, Query::Markers)?;
         // Timelines are compared by number, which shows nothing if the primary's history has the same number.
         let has_same_number = record.lineage.as_ref().is_some_and(|it| it.timeline >= end.timeline);
-        let is_incomparable = (has_same_number && markers.has_unclaimed_timeline) || markers.is_restored;
+        let is_incomparable = (has_same_number && markers.has_unclaimed_timeline) || markers.gap.is_some();
         match choose_repair(record, cx.view.me, end) {
             _ if record.identity != self.identity => take_action(Action::Stop(Urgency::Orderly)),
+            _ if markers.gap == Some(Gap::DamagedLog) && cx.may_replace_data() => {
+                replace_data(facts, "its WAL is damaged")
+            }
             _ if is_incomparable && cx.may_replace_data() => {
                 replace_data(facts, "it was promoted or restored outside the cluster")
             }

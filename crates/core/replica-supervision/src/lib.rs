@@ -39,7 +39,7 @@ pub use action::{Action, Effect, Ending, Instruction, StartMode, StartOptions, U
 pub use context::{Context, OutsideSource, Probe, Serving, Settings, Upstream, Vitals};
 pub use progress::Progress;
 pub use query::{
-    Activity, Contents, Control, Database, Duty, Findings, Markers, Observation, PendingRestart,
+    Activity, Contents, Control, Database, Duty, Findings, Gap, Markers, Observation, PendingRestart,
     PrimaryStatus, Process, Query, ReplayBlocker, Restore, ServerState, SourceFacts, StandbyDuty,
     StandbyStatus, Startup, Stream,
 };

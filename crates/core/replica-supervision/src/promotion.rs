@@ -1,11 +1,13 @@
-//! The stages of a promotion: the claim of a new epoch (rules 1 and 7), and the end of the standby's recovery (rule 5).
+//! The stages of a promotion: the replay of the received log (rule 5), the claim of a new epoch (rules 1 and 7), and the
+//! end of the standby's recovery.
 
 use crate::action::{Action, Urgency};
 use crate::context::Context;
 use crate::decision::{Decision, fail_resource, require_fact, take_action};
 use crate::launch::{Launch, start_restore};
 use crate::progress::Progress;
-use crate::query::{Activity, Contents, Facts, Query, ReplayBlocker, ServerState};
+use crate::query::{Activity, Contents, Facts, Gap, Query, ReplayBlocker, ServerState};
+use crate::standby::Link;
 use model::Moment;
 use model::stored::{DataIdentity, LogPosition, ReplicaChange};
 use replication::record::promotion_position;
@@ -15,6 +17,9 @@ use std::time::Duration;
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a standby may stay in recovery before the cause is investigated.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a standby may find nothing to replay in the log that it has received, before that log counts as damaged. The
+/// server reads its log again several times in this period, also after a repair.
+const DAMAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a promotion waits for the archive without progress, before the standby is restarted without it.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The number of starts within a promotion: with the given settings, the primary's limits, and the previous settings.
@@ -32,6 +37,8 @@ pub(crate) struct Claim {
 pub(crate) enum Stage {
     /// The server is being started, or the end of its log is not known yet.
     Preparing,
+    /// The server has received more than it has replayed.
+    Replaying { checked_at: Moment },
     /// The request for the log that ends at `end` has this token, if it has been sent.
     Claiming { end: LogPosition, token: Option<u64>, since: Moment },
     /// The server has been told to leave recovery.
@@ -45,17 +52,20 @@ pub(crate) struct Promotion {
     pub(crate) claim: Option<Claim>,
     pub(crate) failed_starts: u32,
     archive_wait: Progress,
+    /// The replay position while the server finds nothing to replay, although it has received more.
+    drained: Progress,
 }
 
 impl Promotion {
     pub(crate) fn new(launch: &Launch) -> Self {
         let failed_starts = launch.error.is_some().into();
-        Self { stage: Stage::Preparing, claim: None, failed_starts, archive_wait: Progress::default() }
+        let (archive_wait, drained) = Default::default();
+        Self { stage: Stage::Preparing, claim: None, failed_starts, archive_wait, drained }
     }
 
     pub(crate) fn record_stop(&mut self) {
         self.stage = Stage::Preparing;
-        self.archive_wait = Progress::default();
+        (self.archive_wait, self.drained) = Default::default();
     }
 
     pub(crate) fn record_request(&mut self, new: u64) {
@@ -98,6 +108,47 @@ impl Promotion {
         }
     }
 
+    /// Returns whether the standby has replayed its log up to `received_end`, and otherwise ends whatever delays that.
+    ///
+    /// A server that leaves recovery stops at the first damaged record without an error. A later check would be too late:
+    /// the new timeline may be in the archive by then, and the former primary could follow it.
+    pub(crate) fn replay_received_log(
+        &mut self,
+        cx: &Context<'_>,
+        facts: &Facts,
+        launch: &mut Launch,
+        link: &Link,
+        received_end: Option<u64>,
+    ) -> Decision<bool> {
+        let status = require_fact(&facts.standby, Query::Standby)?;
+        let accepts_loss = has_consent(cx) || !cx.is_member();
+        if accepts_loss || Some(status.replayed) >= received_end {
+            return Ok(true);
+        }
+        let Stage::Replaying { checked_at } = self.stage else {
+            self.stage = Stage::Replaying { checked_at: cx.now };
+            return Ok(false);
+        };
+        if cx.now.since(checked_at) < CHECK_INTERVAL {
+            return Ok(false);
+        } else if *link != Link::Detached {
+            return take_action(Action::Follow(None));
+        }
+        let blocker = *require_fact(&facts.replay_blocker, Query::ReplayBlocker)?;
+        self.drained.record_counter(cx.now, status.is_drained.then_some(status.replayed));
+        if self.drained.stall_duration(cx.now) >= DAMAGE_TIMEOUT {
+            return take_action(Action::MarkDamagedLog);
+        }
+        self.limit_archive_wait(cx.now, status.activity, Some(status.replayed), launch)?;
+        self.stage = Stage::Replaying { checked_at: cx.now };
+        take_action(match blocker {
+            Some(ReplayBlocker::Limits) => Action::Stop(Urgency::Orderly),
+            Some(ReplayBlocker::Paused) => Action::ResumeReplay,
+            Some(ReplayBlocker::Query) => Action::EndConflicts,
+            None => Action::RepairLog,
+        })
+    }
+
     /// Begins a new epoch for a log that ends at `end`, and then tells the server to leave recovery.
     pub(crate) fn claim_epoch(
         &mut self,
@@ -113,7 +164,7 @@ impl Promotion {
                 cx.now
             }
             Stage::Claiming { since, .. } => since,
-            Stage::Preparing | Stage::EndingRecovery { .. } => {
+            Stage::Preparing | Stage::Replaying { .. } | Stage::EndingRecovery { .. } => {
                 // A server that was stopped after it had begun the claimed timeline would begin another.
                 self.claim.take_if(|claim| end.timeline >= claim.epoch);
 
@@ -173,8 +224,13 @@ fn has_consent(cx: &Context<'_>) -> bool {
 
 /// Fails for data that only an administrator may promote.
 pub(crate) fn check_consent(cx: &Context<'_>, facts: &Facts) -> Decision {
-    if !has_consent(cx) && require_fact(&facts.markers, Query::Markers)?.is_restored {
-        fail_resource("a restored backup is promoted only with `steadfast group promote`")
+    if !has_consent(cx)
+        && let Some(gap) = require_fact(&facts.markers, Query::Markers)?.gap
+    {
+        fail_resource(match gap {
+            Gap::RestoredBackup => "a restored backup is promoted only with `steadfast group promote`",
+            Gap::DamagedLog => gap.describe(),
+        })
     } else if cx.follows_outside_source() && cx.view.record.consent != Some(cx.view.me) {
         fail_resource("a copy of an outside primary is promoted only with `steadfast group promote`")
     } else {

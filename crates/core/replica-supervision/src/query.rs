@@ -154,10 +154,33 @@ pub struct Markers {
     pub is_rewound: bool,
     /// It was promoted outside the cluster.
     pub has_unclaimed_timeline: bool,
-    /// It was recovered from a backup, and has not been promoted since.
-    pub is_restored: bool,
-    /// That recovery is still running.
+    pub gap: Option<Gap>,
+    /// The recovery of a backup is still running.
     pub is_recovering_backup: bool,
+}
+
+/// The reason why data may lack acknowledged writes, whatever the record says. Only an administrator promotes such data,
+/// and it is replaced if another node becomes the primary.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Gap {
+    /// It was recovered from a backup.
+    RestoredBackup,
+    /// Its server could not replay all of the log that it had received.
+    DamagedLog,
+}
+
+impl Gap {
+    pub(crate) fn describe(self) -> &'static str {
+        match self {
+            Self::RestoredBackup => {
+                "a restored backup has been recovered, and can be inspected with psql before its promotion"
+            }
+            Self::DamagedLog => {
+                "the replica cannot replay all WAL that it has received, so it may lack acknowledged commits; start \
+                 another node that has them"
+            }
+        }
+    }
 }
 
 /// The response of a running server to the loop's session.
@@ -204,6 +227,8 @@ pub struct Startup {
 pub struct StandbyStatus {
     pub replayed: u64,
     pub received: u64,
+    /// Whether a record is known to end at `received`. Replay cannot reach an offset within a record.
+    pub is_record_complete: bool,
     pub stream: Option<Stream>,
     pub activity: Activity,
     /// It has found nothing more to replay, and has no connection that could deliver more.

@@ -11,7 +11,7 @@ use crate::decision::Need;
 use crate::launch::{End, Launch};
 use crate::primary::Primary;
 use crate::promotion::Promotion;
-use crate::query::{Activity, Contents, Facts, Observation, ServerState};
+use crate::query::{Activity, Contents, Facts, Gap, Observation, ServerState};
 use crate::recovery::Recovery;
 use crate::service::Service;
 use crate::standby::{Link, Standby};
@@ -185,6 +185,9 @@ impl Supervisor {
             Observation::Upstream(upstream) => self.standby.set_upstream(cx.now, upstream.clone()),
             Observation::Standby(status) => {
                 self.standby.record_status(cx, status);
+                if status.is_record_complete {
+                    self.data.received_end = Some(status.received);
+                }
                 if self.standby.is_verified {
                     self.data.is_from_backup = false;
                     self.launch.record_caught_up();
@@ -214,13 +217,14 @@ impl Supervisor {
         match action {
             Action::MarkReady | Action::Follow(None) => {}
             Action::BecomePrimary => self.step.stage = Stage::Ended(Ending::Promoted),
-            Action::HandOverLog => {
-                let failure =
-                    Outcome::failed(Failure::Generic, "the server was shut down by another program");
-                self.step.stage = Stage::Ended(Ending::Failed(failure));
-            }
+            Action::HandOverLog => self.fail_step("the server was shut down by another program"),
+            Action::MarkDamagedLog => self.fail_step(Gap::DamagedLog.describe()),
             _ => self.finish_stage(),
         }
+    }
+
+    fn fail_step(&mut self, cause: &str) {
+        self.step.stage = Stage::Ended(Ending::Failed(Outcome::failed(Failure::Generic, cause)));
     }
 
     fn assert_invariants(&self) {
@@ -296,7 +300,7 @@ impl Supervisor {
 
     fn forget_data(&mut self) {
         if self.state == State::Stopped {
-            self.data.identity = None;
+            (self.data.identity, self.data.received_end) = (None, None);
             self.launch.forget_data();
         }
     }
@@ -365,6 +369,9 @@ impl Supervisor {
             Action::Stop(_) | Action::Follow(Some(_)) | Action::Rewind { .. } | Action::Promote { .. }
         ) {
             self.launch.end = End::Unknown;
+        }
+        if matches!(action, Action::Follow(Some(_)) | Action::Rewind { .. } | Action::BecomePrimary) {
+            self.data.received_end = None;
         }
     }
 

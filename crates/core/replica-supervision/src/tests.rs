@@ -26,6 +26,11 @@ struct Instance {
     started_server: Option<ServerState>,
     /// The end of the received log, while the standby streams.
     streamed: Option<u64>,
+    /// The end of the last complete record that the server reports as received, if that is not the end of replay.
+    unreplayed_end: Option<u64>,
+    replayed: u64,
+    replay_blocker: Option<ReplayBlocker>,
+    markers: Markers,
     contents: Contents,
     activity: Activity,
     timeline: u64,
@@ -82,6 +87,10 @@ impl Instance {
             server: Some(if role == Role::Primary { ServerState::Writable } else { ServerState::Standby }),
             started_server: Some(ServerState::Standby),
             streamed: None,
+            unreplayed_end: None,
+            replayed: END.offset,
+            replay_blocker: None,
+            markers: Markers::default(),
             contents: Contents::Database,
             activity: Activity::Sleeping,
             timeline: 1,
@@ -106,7 +115,7 @@ impl Instance {
                 Observation::Database(Database { control: control(), restore: None, adoption_obstacle: None })
             }
             Query::Control => Observation::Control(control()),
-            Query::Markers => Observation::Markers(Markers::default()),
+            Query::Markers => Observation::Markers(self.markers),
             Query::Server => Observation::Server(self.server.clone().or(refusing(None)).unwrap()),
             Query::Startup => Observation::Startup(Startup { activity, work: Some(0), has_receiver: false }),
             Query::Timeline => Observation::Timeline(Some(1)),
@@ -114,8 +123,9 @@ impl Instance {
             Query::Standby => {
                 let is_drained = activity == Activity::Sleeping;
                 Observation::Standby(StandbyStatus {
-                    replayed: 100,
-                    received: self.streamed.unwrap_or(100),
+                    replayed: self.replayed,
+                    received: self.unreplayed_end.or(self.streamed).unwrap_or(100),
+                    is_record_complete: self.unreplayed_end.is_some(),
                     stream: self.streamed.map(|end| Stream { timeline: Some(1), primary_end: Some(end) }),
                     activity,
                     is_drained,
@@ -127,7 +137,7 @@ impl Instance {
                 Observation::Source(Ok(SourceFacts { has_checkpoint: true, has_log: self.has_primary_log }))
             }
             Query::CloneSource => Observation::CloneSource(Ok(())),
-            Query::ReplayBlocker => Observation::ReplayBlocker(None),
+            Query::ReplayBlocker => Observation::ReplayBlocker(self.replay_blocker),
             Query::Primary => {
                 let (awaited, replicas) = (Some(vec![OTHER]), [(OTHER, 0)].into());
                 Observation::Primary(PrimaryStatus { awaited, replicas, ..PrimaryStatus::default() })
@@ -161,6 +171,7 @@ impl Instance {
             Action::Promote { .. } if self.activity != Activity::Restoring => {
                 self.server = Some(ServerState::Writable);
             }
+            Action::MarkDamagedLog => self.markers.gap = Some(Gap::DamagedLog),
             Action::BecomePrimary => (self.role, self.is_promoting) = (Role::Primary, false),
             _ => {}
         }
@@ -222,6 +233,10 @@ impl Instance {
             _ => None,
         };
         self.actions.iter().filter_map(to_start).collect()
+    }
+
+    fn has_performed(&self, action: &Action) -> bool {
+        self.actions.iter().any(|(_, performed)| performed == action)
     }
 
     fn has_set_aside(&self) -> bool {
@@ -459,5 +474,73 @@ fn replay_that_leaves_received_wal_for_no_known_cause_is_reported() {
             is_reported,
             "{received} {seconds}"
         );
+    }
+}
+
+/// A replica whose primary is lost, and that has not replayed all that it has received.
+fn replica_with_backlog() -> Instance {
+    let mut replica = Instance::new(Role::Replica);
+    replica.unreplayed_end = Some(200);
+    replica.view.designated = None;
+    replica.run(1).unwrap();
+    replica
+}
+
+#[test]
+fn replica_that_cannot_replay_its_log_is_not_promoted_even_after_a_restart() {
+    let mut replica = replica_with_backlog();
+    // A restarted server no longer reports what it has received.
+    replica.unreplayed_end = None;
+    replica.begin_promotion();
+    assert_eq!(replica.run(10), Err(Gap::DamagedLog.describe().to_owned()));
+    assert!(replica.has_performed(&Action::RepairLog) && replica.view.record.epoch == 1);
+
+    (replica.supervisor, replica.is_promoting) = (Supervisor::new(Role::Replica, true), false);
+    replica.run(5).unwrap();
+    assert_eq!(
+        (replica.report.state, replica.problem()),
+        (ReplicationState::Idle, Gap::DamagedLog.describe())
+    );
+    replica.begin_promotion();
+    assert_eq!(replica.run(10), Err(Gap::DamagedLog.describe().to_owned()));
+}
+
+#[test]
+fn replica_that_cannot_replay_its_log_is_promoted_if_the_loss_is_accepted() {
+    let changes: [fn(&mut ReplicaRecord); 2] =
+        [|record| record.consent = Some(ME), |record| record.in_sync = [OTHER].into()];
+    for change in changes {
+        let mut replica = replica_with_backlog();
+        change(&mut replica.view.record);
+        replica.begin_promotion();
+        assert_eq!((replica.run(1), replica.role), (Ok(()), Role::Primary));
+    }
+}
+
+#[test]
+fn promotion_does_not_wait_for_a_record_that_has_arrived_in_part() {
+    let mut replica = Instance::new(Role::Replica);
+    replica.streamed = Some(200);
+    replica.run(1).unwrap();
+    replica.begin_promotion();
+    assert_eq!((replica.run(1), replica.role), (Ok(()), Role::Primary));
+}
+
+#[test]
+fn promotion_ends_what_delays_replay_and_waits_for_its_end() {
+    let cases = [
+        (Some(ReplayBlocker::Paused), Action::ResumeReplay),
+        (Some(ReplayBlocker::Query), Action::EndConflicts),
+        (Some(ReplayBlocker::Limits), Action::Stop(Urgency::Orderly)),
+        (None, Action::RepairLog),
+    ];
+    for (blocker, remedy) in cases {
+        let mut replica = replica_with_backlog();
+        (replica.replay_blocker, replica.activity) = (blocker, Activity::Working);
+        replica.begin_promotion();
+        assert_eq!((replica.run(60), replica.role), (Ok(()), Role::Replica), "{blocker:?}");
+        assert!(replica.has_performed(&remedy), "{blocker:?}");
+        (replica.replay_blocker, replica.replayed) = (None, 200);
+        assert_eq!((replica.run(5), replica.role), (Ok(()), Role::Primary), "{blocker:?}");
     }
 }

@@ -14,13 +14,11 @@ pub(super) fn create_step_report(supervisor: &Supervisor, cx: &Context<'_>) -> D
     let ReplicationReport { identity, logical_slots, .. } = supervisor.create_report(ReplicationState::Empty);
     let mut report = ReplicationReport { identity, logical_slots, ..describe_role(supervisor, cx) };
     if report.state == ReplicationState::Disconnected
-        && require_fact(&step.facts.markers, Query::Markers)?.is_restored
+        && let Some(gap) = require_fact(&step.facts.markers, Query::Markers)?.gap
     {
         // The leader does not promote an idle instance by itself.
-        let problem =
-            "a restored backup has been recovered, and can be inspected with psql before its promotion";
         report.state = ReplicationState::Idle;
-        report.problem = Some(problem.to_owned());
+        report.problem = Some(gap.describe().to_owned());
     }
     report.source = cx.follows_outside_source().then_some(match report.state {
         ReplicationState::Streaming => SourceState::Running,

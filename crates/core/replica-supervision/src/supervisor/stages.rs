@@ -20,7 +20,7 @@ const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const FAST_STEP_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval during a promotion. A starting server logs every connection that it refuses.
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(50);
-/// The interval while a standby leaves recovery.
+/// The interval while a standby replays the rest of its log, and leaves recovery.
 const RECOVERY_END_INTERVAL: Duration = Duration::from_millis(5);
 
 const IGNORED_SOURCE: &str = "`source` has no effect, because the resource has had a primary; to make it a standby, \
@@ -142,7 +142,7 @@ impl Supervisor {
                 return promotion.end_recovery(cx, facts, &mut self.launch);
             }
             (promotion::Stage::Claiming { end, .. }, _) => end,
-            (promotion::Stage::Preparing, state) => {
+            (promotion::Stage::Preparing | promotion::Stage::Replaying { .. }, state) => {
                 check_consent(cx, facts)?;
                 if state == State::Stopped {
                     return promotion.start_server(cx, facts, &mut self.launch);
@@ -163,6 +163,14 @@ impl Supervisor {
                         )?;
                         let Some(end) = recovery.measure_end(&self.launch)? else { return Ok(()) };
                         end
+                    }
+                    (ServerState::Unresponsive, _) => return Ok(()),
+                    (ServerState::Standby, _) => {
+                        let (link, received_end) = (&self.standby.link, self.data.received_end);
+                        if !promotion.replay_received_log(cx, facts, &mut self.launch, link, received_end)? {
+                            return Ok(());
+                        }
+                        self.standby.require_position(facts)?
                     }
                     _ => self.standby.require_position(facts)?,
                 }
@@ -202,7 +210,9 @@ impl Supervisor {
 
     pub(super) fn end_step(&mut self, cx: &Context<'_>) -> Decision {
         let (report, interval) = match self.promotion.as_ref().map(|promotion| promotion.stage) {
-            Some(promotion::Stage::EndingRecovery { .. }) if self.state.is_ready() => {
+            Some(promotion::Stage::Replaying { .. } | promotion::Stage::EndingRecovery { .. })
+                if self.state.is_ready() =>
+            {
                 (None, RECOVERY_END_INTERVAL)
             }
             Some(_) => (None, PROMOTION_INTERVAL),

@@ -1,4 +1,5 @@
-//! Replicas with WAL files that are empty or too short, which PostgreSQL reuses without a check.
+//! Replicas with WAL files that are empty, too short or damaged. PostgreSQL reuses such files without a check, and ends a
+//! promotion at the first damaged record.
 
 use super::{DATA_DIR, Shop, for_each_version, kept_dirs, power_on, run_as_postgres};
 use crate::e2e::cluster::{Node, eventually};
@@ -67,5 +68,41 @@ fn replica_with_empty_wal_files_rejoins_without_a_clone() {
         assert_eq!(kept_dirs(replica), "");
         assert!(!primary.ok("events").contains("no output"));
         shop.write_during(|| primary.power_off());
+    });
+}
+
+/// Commits a row that `replica` has received into a WAL file, overwrites that file, and powers the primary off.
+fn lose_primary_with_damaged_backlog(shop: &Shop, primary: Node<'_>, replica: Node<'_>) {
+    shop.query_node(replica, "SELECT pg_wal_replay_pause()").unwrap();
+    // Replay may have read ahead within the current segment.
+    commit_row_in_next_segment(shop);
+    let name = shop.query("SELECT pg_walfile_name(pg_current_wal_lsn())").unwrap();
+    run_as_postgres(
+        replica,
+        &format!("dd if=/dev/zero of={DATA_DIR}/pg_wal/{name} bs=8k count=1 conv=notrunc"),
+    );
+    primary.power_off();
+    shop.wait_for_text(&format!("group promote db --on {} --accept-data-loss", replica.name()));
+    shop.wait_for_text("cannot replay all WAL that it has received");
+    assert!(!shop.insert_row());
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn replica_with_damaged_wal_waits_for_the_former_primary_or_for_consent() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("");
+        lose_primary_with_damaged_backlog(shop, primary, replica);
+        power_on(primary);
+        shop.assert_no_row_is_lost();
+        assert_eq!(shop.wait_until_protected().0.name(), primary.name());
+        assert!(kept_dirs(replica).contains(".replaced-"));
+
+        lose_primary_with_damaged_backlog(shop, primary, replica);
+        replica.ok(&format!("group promote db --on {} --accept-data-loss", replica.name()));
+        shop.acknowledged.lock().unwrap().pop();
+        shop.assert_no_row_is_lost();
+        power_on(primary);
+        shop.wait_until_protected();
     });
 }

@@ -32,6 +32,8 @@ pub(super) enum Marker {
     UnclaimedTimeline,
     /// The data was recovered from a backup, and has not been promoted since.
     Restored,
+    /// The server could not replay all WAL that it had received, and has not been promoted since.
+    DamagedWal,
     /// An administrator accepts that the adoption empties unlogged tables.
     DiscardUnlogged,
     /// Makes the server start as a standby, even if an administrator starts it.
@@ -46,6 +48,7 @@ impl Marker {
             Self::Rewound => "steadfast.rewound",
             Self::UnclaimedTimeline => "steadfast.unclaimed-timeline",
             Self::Restored => "steadfast.restored",
+            Self::DamagedWal => "steadfast.damaged-wal",
             Self::DiscardUnlogged => "steadfast.discard-unlogged",
             Self::StandbySignal => "standby.signal",
             Self::RecoverySignal => "recovery.signal",
@@ -104,6 +107,10 @@ pub(super) fn mark_rewinding(dir: &Path, is_rewinding: bool) -> io::Result<()> {
     let marker = rewind_marker(dir);
     if is_rewinding { File::create(&marker).map(drop) } else { ignore_missing(fs::remove_file(&marker)) }?;
     sync_parent(&marker)
+}
+
+pub(super) fn mark_damaged_wal(dir: &Path) -> io::Result<()> {
+    Marker::DamagedWal.set(dir, true)
 }
 
 /// Records that a rewind has succeeded.

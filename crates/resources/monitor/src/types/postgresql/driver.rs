@@ -368,6 +368,9 @@ impl Driver {
             }
             Action::Promote { timeline, epoch } => self.signal_promotion(view, *timeline, *epoch).await?,
             Action::EndConflicts => replay::end_conflicts(&mut self.server).await?,
+            Action::ResumeReplay => replay::resume_replay(&mut self.server).await?,
+            Action::RepairLog => short_segments::repair_wal_files_of_standby(&mut self.server).await?,
+            Action::MarkDamagedLog => self.server.host.with_data_dir(data_dir::mark_damaged_wal).await?,
             Action::BecomePrimary => self.become_primary().await?,
             Action::Await(order) => commits::await_replicas(&self.server, view.record.epoch, order)?,
             Action::Confirm if self.upkeep.primary.is_in_effect(&mut self.server).await? => {

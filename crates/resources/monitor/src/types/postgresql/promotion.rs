@@ -19,6 +19,7 @@ pub(super) async fn signal_promotion(server: &Server, timeline: u64, epoch: u64)
     let prepare = move |dir: &Path| {
         Marker::UnclaimedTimeline.set(dir, false)?;
         Marker::Restored.set(dir, false)?;
+        Marker::DamagedWal.set(dir, false)?;
         timelines::reserve_timeline(&dir.join("pg_wal"), timeline, epoch)?;
         start_guard::prevent_start(dir)?;
         std::fs::write(dir.join("promote"), "")

@@ -23,6 +23,10 @@ pub(super) async fn find_replay_blocker(server: &mut Server) -> OperationResult<
     Ok(Some(if is_low { ReplayBlocker::Limits } else { ReplayBlocker::Paused }))
 }
 
+pub(super) async fn resume_replay(server: &mut Server) -> OperationResult<()> {
+    server.query_rows("SELECT pg_wal_replay_resume()").await.map(drop)
+}
+
 /// Terminates the synchronization of slots, and the sessions with an open transaction or a lock, even idle ones.
 pub(super) async fn end_conflicts(server: &mut Server) -> OperationResult<()> {
     Child::SlotSync.terminate_all(&server.program);

@@ -13,7 +13,7 @@ use crate::types::attributes::Attributes;
 use crate::types::process::Program;
 use model::stored::LogPosition;
 use process::Job;
-use replica_supervision::Markers;
+use replica_supervision::{Gap, Markers};
 use resource_api::replication::ReplicationView;
 use rustix::process::Signal;
 use std::io;
@@ -84,7 +84,10 @@ impl Server {
             Ok(Markers {
                 is_rewound: Marker::Rewound.exists(dir)?,
                 has_unclaimed_timeline: Marker::UnclaimedTimeline.exists(dir)?,
-                is_restored: Marker::Restored.exists(dir)?,
+                gap: match Marker::Restored.exists(dir)? {
+                    true => Some(Gap::RestoredBackup),
+                    false => Marker::DamagedWal.exists(dir)?.then_some(Gap::DamagedLog),
+                },
                 is_recovering_backup: Marker::RecoverySignal.exists(dir)?,
             })
         };

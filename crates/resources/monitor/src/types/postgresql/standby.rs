@@ -16,6 +16,9 @@ const STATUS_QUERY: &str = "SELECT \
     pg_last_wal_replay_lsn() - '0/0', pg_last_wal_receive_lsn() - '0/0', current_setting('primary_conninfo') = '', \
     status, received_tli, latest_end_lsn - '0/0' FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver ON true";
 
+/// The smallest WAL page with which PostgreSQL can be built. A primary ends each message either with a record or with a page.
+const WAL_PAGE_BYTES_MIN: u64 = 1_024;
+
 /// Whether a WAL receiver with this status receives nothing. One that has reached the end of a timeline stays in the
 /// state `waiting` indefinitely if `primary_conninfo` is cleared at that moment.
 fn is_receiver_idle(status: &str) -> bool {
@@ -87,9 +90,11 @@ pub(super) async fn read_status(
     let stream = (status.text_at(4) == "streaming")
         .then(|| Stream { timeline: status.number_at(5), primary_end: status.number_at(6) });
     let activity = if stream.is_some() { Activity::Working } else { startup.sample(&server.program) };
+    let received = status.number_at(2).unwrap_or(0);
     Ok(StandbyStatus {
         replayed: status.number_at(1).unwrap_or(0),
-        received: status.number_at(2).unwrap_or(0),
+        received,
+        is_record_complete: !received.is_multiple_of(WAL_PAGE_BYTES_MIN),
         stream,
         activity,
         is_drained: (status.is_true(0) || activity == Activity::Retrying)

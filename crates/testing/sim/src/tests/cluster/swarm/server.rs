@@ -181,6 +181,7 @@ impl World {
         Ok(StandbyStatus {
             replayed: end.offset,
             received: end.offset,
+            is_record_complete: true,
             stream: primary
                 .map(|it| Stream { timeline: Some(end.timeline), primary_end: Some(it.end().offset) }),
             activity,
@@ -262,6 +263,10 @@ impl World {
             Action::Await(replicas) => self.server_mut(node, asset).awaited = Some(replicas.clone()),
             Action::Confirm => return Ok(Effect::Confirmed),
             Action::MarkReady | Action::PreventStart | Action::EndConflicts | Action::Request(_) => {}
+            Action::ResumeReplay | Action::RepairLog => {}
+            Action::MarkDamagedLog => {
+                panic!("n{node} reports a damaged log, but replays everything that it has")
+            }
         }
         Ok(Effect::Done)
     }
