@@ -5,7 +5,8 @@
 //! resource type `postgresql` and the cluster simulation.
 //!
 //! A step may be cancelled at any point, and a new monitor starts with a new supervisor. Everything that matters for
-//! safety is therefore in the replica record, in the data directory or in the server's configuration.
+//! safety is therefore in the replica record, in the data directory or in the server's configuration. The exception is
+//! the end of the received log, against which a promotion checks replay: only a running server can report it again.
 //!
 //! * `supervisor`, `state`: the stages of a step, and the states of the server.
 //! * `context`, `query`, `action`: the inputs and the outputs.
