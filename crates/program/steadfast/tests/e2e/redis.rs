@@ -49,13 +49,15 @@ fn start_services(node: Node<'_>) {
     node.sh(&format!("sh -e {logind}; systemctl start steadfast"));
 }
 
+fn example_configuration() -> String {
+    let text = std::fs::read_to_string(format!("{SOURCE_DIR}/examples/redis/cluster.toml")).unwrap();
+    text.replace("10.0.0.", "10.99.0.")
+        .replace("name = \"db\"\n", "name = \"db\"\npossible_owners = [\"n1\", \"n2\"]\n")
+}
+
 /// Applies the example, with a short stop timeout, and waits until the replica is in sync.
 fn apply_example(cluster: &Cluster) -> [Node<'_>; 3] {
-    let text = std::fs::read_to_string(format!("{SOURCE_DIR}/examples/redis/cluster.toml")).unwrap();
-    let text = text
-        .replace("10.0.0.", "10.99.0.")
-        .replace("name = \"db\"\n", "name = \"db\"\npossible_owners = [\"n1\", \"n2\"]\n")
-        .replace("looks_alive", "offline_within = \"5s\"\nlooks_alive");
+    let text = example_configuration().replace("looks_alive", "offline_within = \"5s\"\nlooks_alive");
     cluster.node(1).apply(&text).ok();
     wait_for_replica(cluster)
 }
@@ -112,6 +114,29 @@ fn force_stop(node: Node<'_>) {
         !node.within(|| Path::new(&format!("/proc/{pid}")).exists())
     });
     node.ok(&format!("node resume {}", node.name()));
+}
+
+/// Applies the example with timeouts that no test outlasts, and writes a key. Returns the nodes like `wait_for_replica`.
+fn apply_with_long_timeouts(cluster: &Cluster) -> [Node<'_>; 3] {
+    let timeouts = "online_within = \"1h\"\noffline_within = \"1h\"\ncheck_within = \"1h\"\nlooks_alive";
+    cluster.node(1).apply(&example_configuration().replace("looks_alive", timeouts)).ok();
+    let [primary, replica, client] = wait_for_replica(cluster);
+    wait_for_response(client, VIRTUAL_IP, "set greeting hello", "OK");
+    wait_for_response(client, replica.name(), "get greeting", "hello");
+    wait_until_protected(client);
+    [primary, replica, client]
+}
+
+/// Restarts the replica's server while the primary's is frozen. The replica stays in sync, and its `start` waits.
+fn restart_replica_of_frozen_primary(primary: Node<'_>, replica: Node<'_>) {
+    primary.sh(&format!("kill -STOP {SERVER_PID}"));
+    replica.sh(&format!("kill -KILL {SERVER_PID}"));
+    let script = format!(
+        "pgrep --full '^[^ ]*bash {AGENT} start' && REDISCLI_AUTH=change-me timeout 5 redis-cli info replication"
+    );
+    eventually("the agent's start waits for the primary", || {
+        replica.try_sh(&script).stdout.contains(&format!("master_host:{}", primary.name()))
+    });
 }
 
 /// Calls the replacements of `su` and `runuser` in the forms that resource-agents uses.
@@ -218,4 +243,40 @@ fn stale_redis_replica_is_not_promoted_and_the_current_copy_wins_when_it_returns
     for address in [VIRTUAL_IP, replica.name()] {
         wait_for_response(client, address, "get greeting", "new");
     }
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn starting_redis_replica_takes_over_from_the_lost_primary_that_it_waits_for() {
+    let Some(cluster) = prepare_cluster(test_name!()) else { return };
+    let [primary, replica, client] = apply_with_long_timeouts(&cluster);
+    restart_replica_of_frozen_primary(primary, replica);
+    primary.power_off();
+    wait_for_response(client, VIRTUAL_IP, "append greeting !", "6");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn redis_replica_that_crashes_during_its_start_is_restarted_before_the_timeout() {
+    let Some(cluster) = prepare_cluster(test_name!()) else { return };
+    let [primary, replica, client] = apply_with_long_timeouts(&cluster);
+    restart_replica_of_frozen_primary(primary, replica);
+    replica.sh(&format!("kill -KILL {SERVER_PID}"));
+    primary.sh(&format!("kill -CONT {SERVER_PID}"));
+    eventually("the crash is reported", || client.run("events").stdout.contains("exited during `start`"));
+    wait_for_response(client, VIRTUAL_IP, "set greeting again", "OK");
+    wait_for_response(client, replica.name(), "get greeting", "again");
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn redis_primary_that_crashes_during_its_demotion_is_replaced_before_the_timeout() {
+    let Some(cluster) = prepare_cluster(test_name!()) else { return };
+    let [primary, replica, client] = apply_with_long_timeouts(&cluster);
+    // The server crashes just before the agent begins to wait for it.
+    let crash = format!("[ $__OCF_ACTION != demote ] || kill -KILL {SERVER_PID}");
+    primary.sh(&format!("sed -i '/# Wait forever for the slave/i {crash}' {AGENT}"));
+    client.run(&format!("group move db --to {} --no-wait", replica.name())).ok();
+    eventually("the crash is reported", || client.run("events").stdout.contains("exited during `demote`"));
+    wait_for_response(client, VIRTUAL_IP, "append greeting !", "6");
 }

@@ -108,7 +108,7 @@ impl Resource for AgentResource {
             if matches!(request.verb, Verb::Promote | Verb::Demote) {
                 *self.known_role.lock() = KnownRole::Unknown;
             }
-            let call = async {
+            let call = || async {
                 match request.verb {
                     Verb::Terminate => self.terminate(&request).await,
                     Verb::Validate => self.validate(&request, until).await,
@@ -122,9 +122,9 @@ impl Resource for AgentResource {
                 }
             };
             let outcome = match (&self.redis, &self.drbd) {
-                (Some(redis), _) => redis.supervise_call(request.verb, Box::pin(call)).await,
-                (_, Some(drbd)) => drbd.supervise_call(request.verb, Box::pin(call)).await,
-                _ => call.await,
+                (Some(redis), _) => redis.supervise_call(request.verb, || Box::pin(call())).await,
+                (_, Some(drbd)) => drbd.supervise_call(request.verb, Box::pin(call())).await,
+                _ => call().await,
             };
             self.record_role(request.verb, &outcome);
             match filesystem::find_remaining_use(&self.instance, request.verb, &outcome).await {

@@ -2,6 +2,7 @@
 //!
 //! * The primary keeps the replica record ([`tracker`]), and every instance reports its replication state.
 //! * A replica that has missed the notification of a promotion is connected to the new primary.
+//! * An action of the agent that waits for something that cannot happen is ended ([`waits`]).
 //! * The daemon relies on the lease gate only after a note has confirmed that the server is in the resource's cgroup.
 //!   One that version 0.2.0 started is in a login session.
 //!
@@ -10,6 +11,7 @@
 mod info;
 mod server;
 mod tracker;
+mod waits;
 
 use crate::kind::MonitorContext;
 use crate::types::record_channel::RecordChannel;
@@ -98,19 +100,24 @@ impl Redis {
         })
     }
 
-    /// Runs a call of the agent.
-    pub(super) async fn supervise_call(
+    /// Runs a call of the agent. `call` is used a second time if a start has to be repeated.
+    pub(super) async fn supervise_call<F: Future<Output = Outcome>>(
         self: &Arc<Self>,
         verb: Verb,
-        call: impl Future<Output = Outcome>,
+        call: impl Fn() -> F,
     ) -> Outcome {
         let outcome = match verb {
             // The agent's `start` waits for the primary that it found first, even if another one is promoted.
             Verb::Online => tokio::select! {
-                outcome = call => outcome,
+                outcome = self.run_start(call) => outcome,
+                failure = waits::wait_for_exit(&self.server, "start") => failure,
                 never = self.run_loop(Phase::Starting) => match never {},
             },
-            _ => call.await,
+            Verb::Demote => tokio::select! {
+                outcome = call() => outcome,
+                failure = waits::wait_for_exit(&self.server, "demote") => failure,
+            },
+            _ => call().await,
         };
         if matches!(verb, Verb::Online | Verb::Demote) {
             *lock(&self.term) = PrimaryTerm::default();
@@ -119,6 +126,18 @@ impl Redis {
             self.update_note(verb, &outcome).await;
         }
         outcome
+    }
+
+    /// Cancels a `start` that waits for a lost primary, because only a started instance can be promoted. The second
+    /// `start` finds the server running, and sets its promotion score.
+    async fn run_start<F: Future<Output = Outcome>>(&self, start: impl Fn() -> F) -> Outcome {
+        let channel = RecordChannel::new(&self.id, &self.context);
+        tokio::select! {
+            outcome = start() => return outcome,
+            () = waits::detach_from_lost_primary(&self.server, channel) => {}
+        }
+        tracing::info!(id = %self.id, "the primary is lost; completing the start of the replica without it");
+        start().await
     }
 
     /// Kills the server wherever it runs. Returns `false` if it has not exited within `timeout`.
