@@ -106,6 +106,7 @@ fn history_survives_loss_of_quorum_and_of_all_nodes() {
     cluster.wait_until_settled(&[n1, n2, n3]);
     n1.stop();
     n1.start();
+    cluster.wait_until_settled(&[n1, n2, n3]);
     n1.ok("group move web --to n3");
     wait_for("n1 to show web on n3", || {
         history_of_web(n1)?
