@@ -2,7 +2,7 @@
 //!
 //! * The primary keeps the replica record ([`tracker`]), and every instance reports its replication state.
 //! * A replica that has missed the notification of a promotion is connected to the new primary.
-//! * An action of the agent that waits for something that cannot happen is ended ([`waits`]).
+//! * A `start` or `demote` of the agent that waits for something that cannot happen is ended ([`waits`]).
 //! * The daemon relies on the lease gate only after a note has confirmed that the server is in the resource's cgroup.
 //!   One that version 0.2.0 started is in a login session.
 //!

@@ -81,6 +81,14 @@ impl Server {
         Ok(connection)
     }
 
+    /// Describes an exit of the server during the agent's `action`, as a clause.
+    pub(super) fn describe_exit(&self, action: &str) -> String {
+        let config = self.config.display();
+        format!(
+            "the Redis server exited during `{action}`; see its log file, which `grep ^logfile {config}` names"
+        )
+    }
+
     /// Describes a failed query, as a clause.
     pub(super) fn describe_failure(&self, error: &io::Error) -> String {
         let (socket, config) = (self.socket.display(), self.config.display());

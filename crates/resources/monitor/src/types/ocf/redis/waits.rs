@@ -29,7 +29,7 @@ pub(super) async fn wait_for_exit(server: &Server, action: &str) -> Outcome {
         }
     }
     tokio::time::sleep(EXIT_REPORT_DELAY).await;
-    Outcome::failed(Failure::Generic, format!("the Redis server exited during `{action}`; see its log file"))
+    Outcome::failed(Failure::Generic, server.describe_exit(action))
 }
 
 /// Waits until the server tries to follow a primary that the group no longer has, and detaches the server from it.
