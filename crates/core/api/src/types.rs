@@ -44,7 +44,7 @@ pub use config_versions::{
     RollbackRequest, RollbackResult, WaitRequest,
 };
 pub use drills::{DrillOutcome, DrillRequest, DrillVerdict, Evidence, EvidenceBasis};
-pub use events::{EventQuery, Events, UnresponsiveNode, is_about_node};
+pub use events::{ChangeEventKey, EventQuery, Events, UnresponsiveNode, is_about_node};
 pub use files::{
     CertificateExpiry, FileDiff, FileDiffQuery, FileStatus, FileVersionInfo, NodeFileStatus, Publication,
     PublishRequest, ResetFilesRequest, RestoreFilesRequest, UploadedFiles,

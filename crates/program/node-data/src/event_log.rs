@@ -4,8 +4,8 @@
 //! numbers are assigned inside that transaction, so every number that a reader has seen is on disk, and `kill -9` never
 //! leaves a gap.
 //!
-//! Every node that applies a change of the cluster database raises its events. The log stores the last recorded
-//! revision in the same transaction, so a change that is applied again after a restart is not recorded twice.
+//! Every node that applies a change of the cluster database raises its events. They are written in one transaction,
+//! together with a [`watermark`], so a change that is applied again after a restart is not recorded twice.
 //!
 //! Output is masked where it enters the daemon. The log masks events again when it writes and reads them, which covers
 //! the events of earlier versions, and values that became secrets later.
@@ -16,9 +16,10 @@
 
 mod disk;
 mod journal;
+mod watermark;
 
-use crate::{NodeMask, clock};
-use disk::{Disk, PendingEvent};
+use crate::NodeMask;
+use disk::{Disk, PendingEvents};
 use events::Draft;
 use model::stored::EventRecord;
 use model::{NodeName, Revision, Timestamp};
@@ -33,14 +34,14 @@ use tokio::sync::{broadcast, oneshot};
 /// typical cluster.
 pub(crate) const RETAINED_EVENTS_MAX: u64 = 20_000;
 
-/// The number of events that are buffered while the disk cannot be written.
+/// The number of events that are buffered while the disk cannot be written. The events of one change may exceed it.
 pub(crate) const PENDING_EVENTS_MAX: usize = 16_384;
 
 /// The delay before a failed write is retried.
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 enum Message {
-    Event(Box<PendingEvent>),
+    Events(PendingEvents),
     Flush(oneshot::Sender<bool>),
     Stop,
 }
@@ -99,20 +100,24 @@ impl EventLog {
 
     /// Records a local event with the current time.
     pub fn raise(&self, event: impl Into<Draft>) {
-        self.enqueue(PendingEvent { draft: event.into(), time: clock::wall() });
+        self.enqueue(PendingEvents::local(event.into()));
     }
 
     /// Records the events of a change of the cluster database, once even if the change is applied repeatedly.
     pub fn raise_applied(&self, revision: Revision, at: Timestamp, drafts: Vec<Draft>) {
-        for draft in drafts {
-            self.enqueue(PendingEvent { draft: draft.at_revision(revision), time: at });
+        let drafts = drafts.into_iter().map(|draft| draft.at_revision(revision)).collect();
+        self.enqueue(PendingEvents { drafts, time: at, revision: Some(revision) });
+    }
+
+    fn enqueue(&self, events: PendingEvents) {
+        let count = events.drafts.len();
+        if let Err(TrySendError::Full(_)) = self.queue.try_send(Message::Events(events)) {
+            self.count_lost(count);
         }
     }
 
-    fn enqueue(&self, waiting: PendingEvent) {
-        if let Err(TrySendError::Full(_)) = self.queue.try_send(Message::Event(Box::new(waiting))) {
-            self.lost.fetch_add(1, Ordering::Relaxed);
-        }
+    fn count_lost(&self, count: usize) {
+        self.lost.fetch_add(count as u64, Ordering::Relaxed);
     }
 
     /// Waits for one attempt to write all events raised so far. Returns whether they are on disk.
@@ -172,7 +177,7 @@ struct Writer {
 impl Writer {
     /// Runs until [`EventLog::stop_writer`] is called or the process exits.
     fn run(&mut self, messages: &Receiver<Message>) {
-        let mut waiting: Vec<PendingEvent> = Vec::new();
+        let mut waiting: Vec<PendingEvents> = Vec::new();
         let mut flushes = Vec::new();
         loop {
             let first = if waiting.is_empty() {
@@ -183,16 +188,18 @@ impl Writer {
             if matches!(first, Err(RecvTimeoutError::Disconnected)) {
                 return;
             }
+            let mut waiting_count: usize = waiting.iter().map(|events| events.drafts.len()).sum();
             for message in first.ok().into_iter().chain(std::iter::from_fn(|| messages.try_recv().ok())) {
                 match message {
-                    Message::Event(event) if waiting.len() < PENDING_EVENTS_MAX => waiting.push(*event),
-                    Message::Event(_) => {
-                        self.log.lost.fetch_add(1, Ordering::Relaxed);
+                    Message::Events(events) if waiting_count < PENDING_EVENTS_MAX => {
+                        waiting_count += events.drafts.len();
+                        waiting.push(events);
                     }
+                    Message::Events(events) => self.log.count_lost(events.drafts.len()),
                     Message::Flush(done) => flushes.push(done),
                     Message::Stop => return,
                 }
-                if waiting.len() >= PENDING_EVENTS_MAX {
+                if waiting_count >= PENDING_EVENTS_MAX {
                     break;
                 }
             }
@@ -204,17 +211,16 @@ impl Writer {
         }
     }
 
-    fn write(&mut self, waiting: &mut Vec<PendingEvent>) {
+    fn write(&mut self, waiting: &mut Vec<PendingEvents>) {
         let lost = self.log.lost.swap(0, Ordering::Relaxed);
         if lost > 0 {
             let reason = "the event log could not be written fast enough".to_owned();
-            let draft = events::EventsLost { count: lost, reason }.into();
-            waiting.push(PendingEvent { draft, time: clock::wall() });
+            waiting.push(PendingEvents::local(events::EventsLost { count: lost, reason }.into()));
         }
         // Without the database, events must still explain why it is closed. Their sources withhold output then.
         let mask = self.log.mask.current();
-        for event in waiting.iter_mut().filter(|_| mask.is_known()) {
-            mask.apply_to_event_fields(&mut event.draft.fields);
+        for draft in waiting.iter_mut().flat_map(|events| &mut events.drafts).filter(|_| mask.is_known()) {
+            mask.apply_to_event_fields(&mut draft.fields);
         }
         let disk = &self.log.disk;
         match disk.append(&self.node, waiting) {
@@ -333,6 +339,56 @@ mod tests {
         let revisions: Vec<_> =
             log.query(0, 100, |_| true).unwrap().iter().map(|e| e.revision.unwrap().0).collect();
         assert_eq!(revisions, [1, 2, 3]);
+    }
+
+    #[tokio::test]
+    async fn every_event_of_a_change_is_recorded() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = EventLog::open(&dir.path().join("events.redb"), node()).unwrap();
+        // The writer is idle before each change, and may wake up at any point while the change is raised.
+        for revision in 1..=20 {
+            log.raise_applied(Revision(revision), Timestamp::from_unix_ms(5), vec![started().into(); 50]);
+            log.flush().await;
+        }
+        assert_eq!(log.query(0, usize::MAX, |_| true).unwrap().len(), 20 * 50);
+    }
+
+    /// Opens the log, applies changes given as revision and time in milliseconds, and returns all recorded changes.
+    async fn apply_after_restart(path: &Path, changes: &[(u64, u64)]) -> Vec<(u64, u64)> {
+        let log = EventLog::open(path, node()).unwrap();
+        for &(revision, time) in changes {
+            log.raise_applied(Revision(revision), Timestamp::from_unix_ms(time), vec![started().into()]);
+        }
+        assert!(log.flush().await);
+        let events = log.query(0, 100, |_| true).unwrap();
+        log.close_file();
+        events.iter().filter_map(|event| Some((event.revision?.0, event.time.unix_ms()))).collect()
+    }
+
+    #[tokio::test]
+    async fn changes_of_another_cluster_are_recorded_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("events.redb");
+        // The clocks of the proposing nodes differ, so the times of a cluster's changes do not always increase.
+        let later = crate::clock::wall().unix_ms() + 3_600_000;
+        let first = [(1, later + 30), (2, later + 10), (9, later + 20)];
+        let second = [(1, later + 50), (2, later + 25), (3, later + 40)];
+        for _ in 0..2 {
+            assert_eq!(apply_after_restart(&path, &first).await, first);
+        }
+        for _ in 0..2 {
+            assert_eq!(apply_after_restart(&path, &second).await, [first, second].concat());
+        }
+    }
+
+    #[tokio::test]
+    async fn log_of_an_earlier_release_gets_no_duplicates() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("events.redb");
+        let changes = [(1, 10), (2, 20)];
+        apply_after_restart(&path, &changes).await;
+        watermark::remove_time(&path);
+        assert_eq!(apply_after_restart(&path, &changes).await, changes);
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! Types for querying the events of all nodes.
 
 use model::stored::EventRecord;
+use model::{Revision, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -67,6 +68,23 @@ pub fn is_about_node(event: &EventRecord, node: &str) -> bool {
     let is_local = event.revision.is_none() && !event.fields.contains_key("node");
     (is_local && event.node.as_str() == node)
         || NODE_FIELDS.iter().filter_map(|field| event.fields.get(*field)).any(names_node)
+}
+
+/// Identifies an event about a change of the cluster database, which every node logs. Keys are ordered by time.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChangeEventKey {
+    /// The same on all nodes. It distinguishes the equal revisions of two clusters to which a node has belonged.
+    time: Timestamp,
+    revision: Revision,
+    id: u32,
+    text: String,
+}
+
+impl ChangeEventKey {
+    /// Returns `None` for a local event.
+    pub fn of(event: &EventRecord) -> Option<Self> {
+        Some(Self { time: event.time, revision: event.revision?, id: event.id, text: event.text.clone() })
+    }
 }
 
 /// A node that did not respond.

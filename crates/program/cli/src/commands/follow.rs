@@ -6,10 +6,10 @@ use crate::exit::Exit;
 use crate::failure::CliError;
 use crate::out::Out;
 use crate::render::events::line;
-use api::EventQuery;
 use api::client::{Client, ClientError, EventStream};
+use api::{ChangeEventKey, EventQuery};
 use model::stored::EventRecord;
-use model::{NodeName, Revision, Timestamp};
+use model::{NodeName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
@@ -111,7 +111,7 @@ struct SeenEvents {
     /// The highest sequence number seen from each node.
     last_seq: BTreeMap<NodeName, u64>,
     /// The most recent cluster changes, each of which is logged by every node.
-    revisions: BTreeSet<(Revision, u32, String)>,
+    revisions: BTreeSet<ChangeEventKey>,
     /// The time of the first connection.
     connected_at: Timestamp,
     /// The time of the latest event.
@@ -126,8 +126,8 @@ impl SeenEvents {
     /// Records `event` and returns whether it had not been seen before.
     fn insert(&mut self, event: &EventRecord) -> bool {
         let last = self.last_seq.entry(event.node.clone()).or_default();
-        let mut record_change = |at| self.revisions.insert((at, event.id, event.text.clone()));
-        let is_new = event.seq > *last && event.revision.is_none_or(&mut record_change);
+        let is_new =
+            event.seq > *last && ChangeEventKey::of(event).is_none_or(|key| self.revisions.insert(key));
         *last = event.seq.max(*last);
         self.latest_time = self.latest_time.max(Some(event.time));
         if self.revisions.len() > REVISIONS_MAX {
@@ -166,5 +166,13 @@ mod tests {
         assert!(seen.insert(&samples::event("n2", 10, None)));
         let query = seen.resume_query(&query);
         assert_eq!((query.limit, query.since.as_deref()), (None, Some("2026-11-22T18:29:00.000Z")));
+    }
+
+    #[test]
+    fn equal_changes_of_two_clusters_are_both_printed() {
+        let mut seen = SeenEvents::new("2026-11-22T12:01:00Z".parse().unwrap());
+        assert!(seen.insert(&samples::event("n1", 1, Some(7))));
+        let time = "2026-11-23T09:00:00Z".parse().unwrap();
+        assert!(seen.insert(&EventRecord { time, ..samples::event("n1", 2, Some(7)) }));
     }
 }

@@ -1,25 +1,34 @@
 //! The database file of the event log.
 
+use super::watermark::Watermark;
 use crate::auxiliary_database::{self, DamagedFile};
+use crate::clock;
 use events::Draft;
 use model::stored::EventRecord;
-use model::{NodeName, Timestamp};
+use model::{NodeName, Revision, Timestamp};
 use nonpoison::Mutex;
-use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, TableDefinition};
+use redb::{Database, Durability, ReadableDatabase as _, ReadableTable, TableDefinition};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const EVENTS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("events");
-const LAST_RECORDED: TableDefinition<'_, &str, u64> = TableDefinition::new("told");
-const REVISION_KEY: &str = "revision";
 
 /// The size of the page cache. Events are written once and rarely read.
 const CACHE_BYTES: usize = 256 << 10;
 
-/// An event that has not been written yet.
-pub(super) struct PendingEvent {
-    pub(super) draft: Draft,
+/// A local event, or all events of one change of the cluster database. A change must not be split between transactions,
+/// because the watermark would reject its second part.
+pub(super) struct PendingEvents {
+    pub(super) drafts: Vec<Draft>,
     pub(super) time: Timestamp,
+    /// `None` for a local event.
+    pub(super) revision: Option<Revision>,
+}
+
+impl PendingEvents {
+    pub(super) fn local(draft: Draft) -> Self {
+        Self { drafts: vec![draft], time: clock::wall(), revision: None }
+    }
 }
 
 pub(super) struct Disk {
@@ -30,9 +39,12 @@ pub(super) struct Disk {
 
 fn open_file(path: &Path) -> Result<Database, redb::Error> {
     auxiliary_database::open(path, CACHE_BYTES, |transaction| {
-        transaction.open_table(EVENTS)?.last()?;
-        transaction.open_table(LAST_RECORDED)?;
-        Ok(())
+        let mut watermark = Watermark::load(transaction)?;
+        // An earlier release may have recorded changes without updating the watermark's time.
+        if let Some(last) = last_event(&transaction.open_table(EVENTS)?)? {
+            watermark.raise_time(last.time);
+        }
+        watermark.store(transaction)
     })
 }
 
@@ -43,7 +55,7 @@ pub(super) fn open(path: &Path) -> Result<(Disk, Vec<Draft>), redb::Error> {
         |DamagedFile { path, aside, problem }| events::EventLogDamaged { path, aside, problem }.into();
     let mut opening_events: Vec<Draft> = damage.into_iter().map(event).collect();
     let database = Arc::new(database);
-    if let Some(last) = last_event(&database)?
+    if let Some(last) = last_event(&database.begin_read()?.open_table(EVENTS)?)?
         && last.name != events::DaemonStopped::ENTRY.name
     {
         opening_events.push(events::UncleanStop { last_seq: last.seq }.into());
@@ -51,8 +63,7 @@ pub(super) fn open(path: &Path) -> Result<(Disk, Vec<Draft>), redb::Error> {
     Ok((Disk { path: path.to_owned(), database: Mutex::new(Some(database)) }, opening_events))
 }
 
-fn last_event(database: &Database) -> Result<Option<EventRecord>, redb::Error> {
-    let events = database.begin_read()?.open_table(EVENTS)?;
+fn last_event(events: &impl ReadableTable<u64, &'static [u8]>) -> Result<Option<EventRecord>, redb::Error> {
     Ok(events.last()?.and_then(|(_, bytes)| serde_json::from_slice(bytes.value()).ok()))
 }
 
@@ -79,7 +90,7 @@ impl Disk {
     pub(super) fn append(
         &self,
         node: &NodeName,
-        waiting: &[PendingEvent],
+        waiting: &[PendingEvents],
     ) -> Result<Vec<EventRecord>, redb::Error> {
         let Some(database) = self.reader() else {
             return Err(redb::Error::PreviousIo);
@@ -89,24 +100,22 @@ impl Disk {
         transaction.set_durability(Durability::Immediate)?;
         {
             let mut events = transaction.open_table(EVENTS)?;
-            let mut last_recorded = transaction.open_table(LAST_RECORDED)?;
-            let mut revision = last_recorded.get(REVISION_KEY)?.map_or(0, |value| value.value());
-            let before = revision;
+            let mut watermark = Watermark::load(&transaction)?;
             let mut seq = events.last()?.map_or(0, |(seq, _)| seq.value());
-            for event in waiting {
-                if let Some(event_revision) = event.draft.revision {
-                    if event_revision.0 <= before {
-                        continue;
-                    }
-                    revision = revision.max(event_revision.0);
+            for PendingEvents { drafts, time, revision } in waiting {
+                if revision.is_some_and(|revision| !watermark.advance(revision, *time)) {
+                    continue;
                 }
-                seq += 1;
-                let record = event.draft.clone().into_record(seq, node.clone(), event.time);
-                let bytes = serde_json::to_vec(&record).map_err(|e| redb::Error::Corrupted(e.to_string()))?;
-                events.insert(seq, bytes.as_slice())?;
-                records.push(record);
+                for draft in drafts {
+                    seq += 1;
+                    let record = draft.clone().into_record(seq, node.clone(), *time);
+                    let bytes =
+                        serde_json::to_vec(&record).map_err(|e| redb::Error::Corrupted(e.to_string()))?;
+                    events.insert(seq, bytes.as_slice())?;
+                    records.push(record);
+                }
             }
-            last_recorded.insert(REVISION_KEY, revision)?;
+            watermark.store(&transaction)?;
             let keep_from = seq.saturating_sub(super::RETAINED_EVENTS_MAX) + 1;
             let surplus: Vec<u64> = events
                 .range(..keep_from)?

@@ -3,7 +3,7 @@
 use super::witness::{FILE, wait_online_on};
 use crate::e2e::cluster::{Cluster, Node, eventually};
 use api::{NodeState, Phase};
-use events::{EvictedCertificateRefused, NodeEvicted, NotAMember};
+use events::{ClusterFormed, ConfigurationApplied, EvictedCertificateRefused, NodeEvicted, NotAMember};
 
 /// Asserts that the evicted node reports its eviction, responds to requests, and does not participate.
 fn assert_evicted(evicted: Node<'_>) {
@@ -106,6 +106,22 @@ fn evicted_node_rejoins_with_new_id() {
     n2.apply(FILE).ok();
     n1.run("group move web --to n2").exited(0);
     wait_online_on(n1, n2);
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn evicted_node_logs_the_changes_of_its_next_cluster() {
+    let cluster = in_process!(2);
+    let [n1, n2] = cluster.all();
+    n1.apply(FILE).ok();
+    n2.wait_for_event(ConfigurationApplied::ENTRY);
+    n1.ok("node evict n2");
+    assert_evicted(n2);
+    // The revisions of the new cluster are lower than those that n2 has logged.
+    n2.ok("init --name depot");
+    eventually("n2 to log that it has formed the cluster", || {
+        n2.events_with_id(ClusterFormed::ENTRY.id).iter().any(|event| event.text.contains("depot"))
+    });
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::http::caller::{Viewer, current_role};
 use crate::http::event_tails::EventTails;
 use crate::http::watcher::Watcher;
 use crate::http::{compute, peer_endpoints};
-use api::{EventQuery, Events, Problem, UnresponsiveNode};
+use api::{ChangeEventKey, EventQuery, Events, Problem, UnresponsiveNode};
 use api_server::body::Query;
 use api_server::problem::{ApiError, ApiResult};
 use axum::extract::State;
@@ -133,18 +133,13 @@ pub(super) async fn query_all_nodes(node: &LocalMember, query: EventQuery) -> Re
     Ok(Events { events: merged, silent, older })
 }
 
-/// Identifies an event about a change, which several nodes raise.
-type ChangeEventKey = (u64, u32, String);
-
 /// Sorts by time, and keeps one event of those that several nodes raised about the same change.
 pub(crate) fn merge_events(
     mut events: Vec<EventRecord>,
     seen_changes: &mut BTreeSet<ChangeEventKey>,
 ) -> Vec<EventRecord> {
     events.sort_by(|a, b| (a.time, &a.node, a.seq).cmp(&(b.time, &b.node, b.seq)));
-    events.retain(|event| {
-        event.revision.is_none_or(|revision| seen_changes.insert((revision.0, event.id, event.text.clone())))
-    });
+    events.retain(|event| ChangeEventKey::of(event).is_none_or(|key| seen_changes.insert(key)));
     events
 }
 
