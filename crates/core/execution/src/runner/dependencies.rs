@@ -46,8 +46,11 @@ fn set_dependencies_of(resources: &mut ResourceMap, group: &GroupSpec, items: &[
 
 /// Whether `resource` depends on `other`, explicitly or implicitly, and so must be stopped before it.
 fn depends_on(resource: &LocalResource, other: &ResourceName) -> bool {
-    resource.implicit_dependencies.contains(other)
-        || resource.spec.depends_on.iter().any(|any| any.names().contains(other))
+    resource.implicit_dependencies.contains(other) || declares_dependency(resource, other)
+}
+
+fn declares_dependency(resource: &LocalResource, other: &ResourceName) -> bool {
+    resource.spec.depends_on.iter().any(|any| any.names().contains(other))
 }
 
 /// The resources that can be stopped now: they may be running, are not stopping, and have no running dependent.
@@ -133,29 +136,25 @@ fn possible_dependencies<'a>(
     resources: &'a ResourceMap,
     name: &ResourceName,
 ) -> impl Iterator<Item = &'a LocalResource> + use<'a> {
+    // An address needs no disk, no other address, and no resource that implicitly starts after it.
+    let is_address = resources.get(name).is_some_and(|own| is_virtual_ip(&own.spec));
     let mut dependents = vec![name.clone()];
     let mut next = 0;
     while let Some(needed) = dependents.get(next).cloned() {
         let needing = resources.iter().filter(|(other, resource)| {
             !dependents.contains(other)
-                && resource.spec.depends_on.iter().any(|any| any.names().contains(&needed))
+                && (declares_dependency(resource, &needed) || (is_address && depends_on(resource, &needed)))
         });
         let needing: Vec<ResourceName> = needing.map(|(other, _)| other.clone()).collect();
         dependents.extend(needing);
         next += 1;
     }
-    // An address needs no disk, no other address, and no resource that implicitly depends on it.
-    let address = resources.get(name).is_some_and(|own| is_virtual_ip(&own.spec)).then(|| name.clone());
     // A load balancer probe needs only its port, and provides nothing that another resource could need.
     let is_probe = resources.get(name).is_some_and(|own| own.spec.is_load_balancer_probe());
     let is_unrelated = move |resource: &&LocalResource| {
         is_probe
             || resource.spec.is_load_balancer_probe()
-            || address.as_ref().is_some_and(|address| {
-                is_virtual_ip(&resource.spec)
-                    || resource.spec.kind.facts().device.is_some()
-                    || resource.implicit_dependencies.contains(address)
-            })
+            || (is_address && (is_virtual_ip(&resource.spec) || resource.spec.kind.facts().device.is_some()))
     };
     let others =
         resources.iter().filter(move |(other, _)| !dependents.contains(other)).map(|(_, resource)| resource);

@@ -56,15 +56,39 @@ fn external_cause_is_not_failure_and_is_reported_until_gone() {
     assert_eq!(text(&node, "ip"), "");
 }
 
+/// The process follows the address by the default order, and only the health check has `depends_on`.
+fn service_with_health_check() -> ClusterSpec {
+    let mut spec = spec(&[("ip", "ip-address"), ("app", "process"), ("check", "health-check")]);
+    spec.groups[0].resources[1].depends_on.clear();
+    spec
+}
+
+fn standby_of(spec: &ClusterSpec) -> TestNode {
+    let mut node = TestNode::new();
+    node.apply_ownership(1, spec, None);
+    for _ in &spec.groups[0].resources {
+        node.finish_call(&Outcome::not_running());
+    }
+    node
+}
+
+#[test]
+fn start_without_carrier_is_not_failure_although_later_resources_are_stopped() {
+    let spec = service_with_health_check();
+    let mut node = standby_of(&spec);
+    node.apply_ownership(2, &spec, Some(1));
+    node.heartbeat(2);
+    node.order(Action::Start, Some("ip"), 1).unwrap();
+    node.actions.clear();
+    node.finish_call(&no_carrier());
+    assert_eq!(node.finish_call(&no_carrier()), "validate ip");
+    assert_eq!(text(&node, "ip"), "cannot run here: eth0 has no carrier");
+    assert_eq!(node.actions, [] as [&str; 0], "nothing failed");
+}
+
 #[test]
 fn standby_reports_address_without_carrier_before_takeover() {
-    // The process follows the address by the default order, without `depends_on`.
-    let mut spec = spec(&[("ip", "ip-address"), ("app", "process")]);
-    spec.groups[0].resources[1].depends_on.clear();
-    let mut node = TestNode::new();
-    node.apply_ownership(1, &spec, None);
-    node.finish_call(&Outcome::not_running());
-    node.finish_call(&Outcome::not_running());
+    let mut node = standby_of(&service_with_health_check());
     let check = |node: &mut TestNode, links_down: &[&str]| {
         node.runner.check_standby_addresses(&Vec::from_iter(links_down.iter().map(ToString::to_string)));
         node.execute_effects();
