@@ -5,7 +5,7 @@
 //! leaves a gap.
 //!
 //! Every node that applies a change of the cluster database raises its events. They are written in one transaction,
-//! together with a [`watermark`], so a change that is applied again after a restart is not recorded twice.
+//! together with a watermark, so a change that is applied again after a restart is not recorded twice.
 //!
 //! Output is masked where it enters the daemon. The log masks events again when it writes and reads them, which covers
 //! the events of earlier versions, and values that became secrets later.
