@@ -54,8 +54,9 @@ fn read_address_leaves_a_replica_that_falls_behind_and_stays_through_a_daemon_re
     shop.query_node(member, "SELECT pg_wal_replay_resume()").unwrap();
     wait_for_reads_on(&shop, member, true);
 
+    // The client may run on this host, so the virtual IPs stay reachable.
     member.sh("nft add table inet t; nft add chain inet t in '{ type filter hook input priority 0; }'
-               nft add rule inet t in tcp sport 5432 drop");
+               nft add rule inet t in tcp sport 5432 ip saddr != '{ 10.99.0.100, 10.99.0.101 }' drop");
     wait_for_reads_on(&shop, spare, true);
     member.sh("nft delete table inet t");
     shop.wait_until_protected();
