@@ -5,6 +5,9 @@ resource data {
 
     net {
         protocol C;
+        # Writes pause until DRBD notices a lost peer: it pings after 1 s of silence, and waits 2 s for the reply.
+        ping-int 1;
+        ping-timeout 20;
     }
     disk {
         # For DRBD 9, this line belongs in `net`. install.sh moves it.
