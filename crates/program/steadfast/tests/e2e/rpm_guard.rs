@@ -8,6 +8,7 @@ mod systems;
 use crate::e2e::cluster::{Node, eventually};
 use crate::e2e::components::shelf::{findings_on, not_ready};
 use crate::e2e::failover::wait_until_group_on;
+use api::ReadinessLevel;
 use systems::{
     LIBRARY, PACKAGES, assert_library, assert_refused, assert_succeeds, set_up, wait_for_baseline,
 };
@@ -202,7 +203,10 @@ fn broken_standby_is_repaired_while_the_owner_is_down() {
     assert!((warning.stdout + &warning.stderr).contains("the baseline has no package `libvendor-3.0-1`"));
     for node in [n2, n3] {
         assert_succeeds(node, &format!("{DOWNGRADE} --noplugins"));
-        eventually("the node to be not ready", || !not_ready(n1, node.name()).is_empty());
+        // This verdict follows "not ready". A node that is only not ready would be tried, and could start the group.
+        eventually("the node to be unable to run the resource", || {
+            not_ready(n1, node.name()).iter().any(|entry| entry.degree == ReadinessLevel::Unable)
+        });
     }
     n1.host().kill().unwrap();
     // These hosts have no watchdog.
