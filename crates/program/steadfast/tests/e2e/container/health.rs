@@ -38,7 +38,12 @@ fn exit_is_detected_without_a_health_command_after_conmon_was_killed() {
     n1.apply(&configuration(STATELESS)).ok();
     let first = wait_for_replacement(n2, client, "");
     // A stopped `podman run` misses the exit in every version.
-    n2.sh("pkill -STOP -f '^/usr/bin/podman run'; pkill -KILL -x conmon; pkill -KILL -x httpd");
+    let podman = sh(n2, "pgrep -f '^/usr/bin/podman run'");
+    n2.sh(&format!("kill -STOP {podman}"));
+    // The other threads keep running until one thread has handled the signal.
+    let thread_states = format!("ps -L -o state= -p {podman} | sort -u");
+    eventually("every thread of `podman run` is stopped", || sh(n2, &thread_states) == "T");
+    n2.sh("pkill -KILL -x conmon; pkill -KILL -x httpd");
     wait_for_replacement(n2, client, &first);
     let failure = n2.wait_for_event(ResourceFailed::ENTRY).text;
     assert!(failure.contains("the container has exited"), "{failure}");
