@@ -327,7 +327,9 @@ impl Run<'_> {
             .statuses
             .iter()
             .filter(|(_, status)| status.is_quorate() && status.revision >= leader.revision);
-        let copies = [current.map(|(node, _)| *node).collect(), self.cluster.workload.current_copies(leader)];
+        // A node that was asked after the leader may have a later in-sync set.
+        let latest = self.statuses.values().max_by_key(|status| status.revision).unwrap_or(leader);
+        let copies = [current.map(|(node, _)| *node).collect(), self.cluster.workload.current_copies(latest)];
         Ok(!has_fault && leader.quorum.present == MEMBERS.len() && may_erase(member, &copies))
     }
 

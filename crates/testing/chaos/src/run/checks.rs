@@ -212,6 +212,14 @@ impl Run<'_> {
             .or(rename)
             .or(stale)
             .or_else(outage)
+            .or_else(|| self.has_new_asynchronous_primary().then(|| "the primary is new".to_owned()))
+    }
+
+    /// An asynchronous primary detects a lagging replica late, so its in-sync set is conclusive only after the loss
+    /// window. The Redis agent pauses the replicas after every promotion (docs/redis.md).
+    fn has_new_asynchronous_primary(&self) -> bool {
+        let window = self.cluster.workload.service.loss_window();
+        window.zip(self.serving_since).is_some_and(|(window, since)| self.statuses_polled < since + window)
     }
 
     fn verify_writes(&self) -> Result<(), Error> {
