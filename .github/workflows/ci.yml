@@ -17,8 +17,8 @@ jobs:
       - uses: actions/checkout@v4
       - name: Install the toolchain
         run: |
-          rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
-          rustup default 1.95
+          rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt
+          rustup default 1.100
           cargo install --locked cargo-nextest
       - name: Run all checks
         run: sudo --preserve-env env "PATH=$PATH" .ci/run

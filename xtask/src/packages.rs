@@ -157,9 +157,13 @@ fn compiler_for(target: &str) -> Result<PathBuf, Failure> {
     if !is_cross_arm64 {
         return Err(advice.into());
     }
-    let dir = cargo::target_dir().join("arm64-toolchain");
+    let dir = debian_toolchain_dir();
     cargo::pass_through(script("arm64-toolchain").arg(&dir)).map_err(|_| advice)?;
     Ok(dir.join("rustc"))
+}
+
+fn debian_toolchain_dir() -> PathBuf {
+    cargo::target_dir().join("arm64-toolchain")
 }
 
 /// Returns the directory with both programs.
@@ -207,7 +211,12 @@ impl<'a> Toolchain<'a> {
     pub(crate) fn build_into(&self, dir: &Path) -> Result<(), Failure> {
         for Program { name, package, target, flags } in &self.programs {
             // With an explicit target the flags do not apply to build scripts and macros, which cannot be static.
-            let build = ["build", "--release", "--package", package, "--bin", name, "--target", target];
+            let mut build =
+                vec!["build", "--release", "--package", package, "--bin", name, "--target", target];
+            // Debian's compiler is a few releases behind `rust-version`.
+            if self.compiler.starts_with(debian_toolchain_dir()) {
+                build.push("--ignore-rust-version");
+            }
             cargo::run_with(&build, &[("RUSTFLAGS", flags.as_ref()), ("RUSTC", self.compiler.as_os_str())])?;
             copy_into(&cargo::target_dir().join(target).join("release"), name, dir)?;
         }

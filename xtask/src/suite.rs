@@ -213,7 +213,7 @@ fn accessibility_checker() -> Option<PathBuf> {
     let script = prefix.join("node_modules/axe-core/axe.min.js");
     if !script.is_file() {
         let install =
-            ["install", "--silent", "--ignore-scripts", "--no-audit", "axe-core@4.11.0", "--prefix"];
+            ["install", "--silent", "--ignore-scripts", "--no-audit", "axe-core@4.14.2", "--prefix"];
         Command::new("npm").args(install).arg(&prefix).status().ok()?;
     }
     script.is_file().then_some(script)

@@ -219,7 +219,7 @@ fn modify_policy(policy: &mut GroupPolicy, change: u8) {
         policy.restarts = Some("never".parse().expect("a limit"));
     }
     if bit(6) {
-        policy.clones = Some(Clones::default()).filter(|_| policy.clones.is_none());
+        policy.clones = policy.clones.is_none().then(Clones::default);
     }
     if bit(7) {
         policy.apart_by = SeparationScope::default();

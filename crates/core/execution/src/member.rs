@@ -54,7 +54,8 @@ pub fn apply_database(runner: &mut Runner, clock: Clock, me: NodeId, state: &Clu
 /// leader's work.
 pub fn on_heartbeat(runner: &mut Runner, clock: Clock, lease: Duration) -> Option<LeaseRequest> {
     let can_wait = runner.owns_nothing() && runner.lease_remaining(clock) > lease / 2;
-    Some(runner.on_heartbeat(clock)).filter(|_| !can_wait)
+    let request = runner.on_heartbeat(clock);
+    (!can_wait).then_some(request)
 }
 
 /// Whether a lease request may travel in a keepalive, given when the leader last acknowledged a report.

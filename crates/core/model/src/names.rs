@@ -128,43 +128,73 @@ macro_rules! name {
 
 name!(
     /// The name that identifies the data of a replicated volume.
-    VolumeName, "volume name", is_word, WORD_RULE
+    VolumeName,
+    "volume name",
+    is_word,
+    WORD_RULE
 );
 name!(
     /// The name of a node. It must be a DNS label because it is used as one in the node's certificate.
-    NodeName, "node name", is_label, LABEL_RULE
+    NodeName,
+    "node name",
+    is_label,
+    LABEL_RULE
 );
 name!(
     /// The name of a cluster: a DNS label.
-    ClusterName, "cluster name", is_label, LABEL_RULE
+    ClusterName,
+    "cluster name",
+    is_label,
+    LABEL_RULE
 );
 name!(
     /// The name of a failure domain: a set of nodes that fail together, such as a rack, a room or a hypervisor.
-    FailureDomain, "failure domain", is_word, WORD_RULE
+    FailureDomain,
+    "failure domain",
+    is_word,
+    WORD_RULE
 );
 name!(
     /// The name of a group, unique in the cluster.
-    GroupName, "group name", is_word, WORD_RULE
+    GroupName,
+    "group name",
+    is_word,
+    WORD_RULE
 );
 name!(
     /// The name of a `[[notify]]` or a `[[check]]`.
-    HookName, "name", is_word, WORD_RULE
+    HookName,
+    "name",
+    is_word,
+    WORD_RULE
 );
 name!(
     /// The name of a resource, unique in its group.
-    ResourceName, "resource name", is_word, WORD_RULE
+    ResourceName,
+    "resource name",
+    is_word,
+    WORD_RULE
 );
 name!(
     /// The name of a secret that the cluster configuration can refer to.
-    SecretName, "secret name", is_word, WORD_RULE
+    SecretName,
+    "secret name",
+    is_word,
+    WORD_RULE
 );
 name!(
     /// The name of a resource type: a built-in word (`ip-address`), `ocf:PROVIDER:AGENT`, or `systemd:UNIT`.
-    TypeName, "resource type", is_type, TYPE_RULE
+    TypeName,
+    "resource type",
+    is_type,
+    TYPE_RULE
 );
 name!(
     /// The name of an administrator's credential (an API token or a client certificate).
-    CredentialName, "credential name", is_word, WORD_RULE
+    CredentialName,
+    "credential name",
+    is_word,
+    WORD_RULE
 );
 
 #[cfg(test)]

@@ -134,7 +134,7 @@ fn failure_of_one_group_moves_no_other() {
         }
         let settled = simulate_plan(&spec, &view, &planner::plan(&spec, &view));
         let failing = rng.pick(&spec.groups).clone();
-        let mut executed = settled.clone();
+        let mut executed = settled;
         let Some(known) = executed.groups.get_mut(&failing.name) else { continue };
         for instance in &mut known.instances {
             for (name, state) in &mut instance.resources {
@@ -190,7 +190,7 @@ fn checker_detects_planted_faults() {
             report.places.push(twice);
             detected[1] += usize::from(is_rejected(&doubled));
         }
-        let mut misplaced = plan.clone();
+        let mut misplaced = plan;
         let gone = view.nodes.iter().find(|node| node.availability == planner::NodeAvailability::Down);
         let place = misplaced
             .report

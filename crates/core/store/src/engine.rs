@@ -20,7 +20,6 @@
 //! values (see `membership`), and the choice of voters.
 
 mod acknowledged;
-mod aligned_runtime;
 mod busy_grace;
 mod campaigns;
 mod committer;
@@ -43,9 +42,11 @@ mod quorum;
 mod raft_status;
 mod record;
 mod request_handler;
+mod rpc;
 mod sealing;
 mod settings;
 mod shared_proposal;
+mod shared_ticks;
 mod stall;
 mod timeouts;
 mod two_node;
@@ -54,7 +55,6 @@ mod verify;
 mod witness;
 
 pub use acknowledged::PositionNote;
-pub use aligned_runtime::{Tokio, align_engine_timers, next_tick};
 pub use executor::{DedicatedThread, DiskExecutor};
 pub use failure::DiskError;
 pub use force::{FetchLogError, LogSummary, WitnessLog, force_quorum};
@@ -70,7 +70,10 @@ pub use place::{RecordHistory, VoteRecordError, first_vote_record, vote_record_n
 pub use raft_status::{EngineStopReason, LostEntries, RaftPeerStatus, RaftStatus, Role};
 pub use sealing::{SealingError, WrappingKey, create_envelope, retained_sealing_key};
 pub use settings::EngineSettings;
-pub use timeouts::runtime_timeout;
+pub use shared_ticks::next_tick;
+
+/// The daemon's implementation of openraft's `AsyncRuntime`.
+pub type Tokio = openraft_rt_tokio::TokioRuntime;
 
 /// The boxed future that the injected traits return.
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;

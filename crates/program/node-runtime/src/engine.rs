@@ -216,7 +216,6 @@ async fn start(
     }
     let timers = supervisor.node.timers();
     let settings = EngineSettings::with_timers(timers.heartbeat, timers.election_min, timers.election_max);
-    supervisor.node.config.platform.align_engine_timers(timers.heartbeat);
     let transport = Arc::new(PeerTransport::new(&supervisor.node));
     let sink = Arc::new(EventLogSink(supervisor.node.log.clone()));
     let hooks = supervisor.leases.clone();

@@ -27,12 +27,4 @@ impl Platform {
             Self::InProcess { host, .. } => Network::Memory(host.clone()),
         }
     }
-
-    /// Aligns the timers of the database engine. The setting is process-wide, so nodes that share a process omit it:
-    /// they would campaign at the same instant.
-    pub fn align_engine_timers(&self, heartbeat: std::time::Duration) {
-        if self.owns_machine() {
-            store::engine::align_engine_timers(heartbeat);
-        }
-    }
 }

@@ -20,10 +20,9 @@ pub mod verify;
 mod version_tests;
 
 use ring::digest::{SHA256, digest};
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use std::sync::Arc;
+use tls_provider::crypto_provider;
 
 pub use api::client::SERVER_NAME;
 
@@ -44,11 +43,6 @@ pub enum TlsError {
     /// rustls rejected the configuration, for example because the certificate and key do not match.
     #[error("TLS error: {0}")]
     Rustls(#[from] rustls::Error),
-}
-
-/// Returns the cryptography provider. ring is selected explicitly, so that other crates' features cannot change it.
-pub fn crypto_provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// Returns the SHA-256 of a certificate in hexadecimal, by which the cluster database identifies it.

@@ -103,9 +103,6 @@ async fn start_engine(membership: &Arc<ClusterMembership>, timers: Timers) -> Re
         Err(error) => tracing::warn!(%error, "cannot record acknowledged log entries"),
     }
     let settings = EngineSettings::with_timers(timers.heartbeat, timers.election_min, timers.election_max);
-    if let Some(witness) = membership.witness.upgrade() {
-        witness.config.platform.align_engine_timers(timers.heartbeat);
-    }
     let (transport, hooks) = (
         Arc::new(NodeTransport(Arc::downgrade(membership))),
         Arc::new(VoterHooks(Arc::downgrade(membership))),

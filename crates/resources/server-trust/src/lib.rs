@@ -35,10 +35,9 @@ impl ServerTrust {
 
     /// Builds the configuration of a client that has no certificate of its own.
     pub fn into_client_config(self) -> Result<ClientConfig, rustls::Error> {
-        let provider = crypto::ring::default_provider();
+        let provider = tls_provider::crypto_provider();
         let verifier = Verifier { trust: self, algorithms: provider.signature_verification_algorithms };
-        let builder =
-            ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions()?;
+        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
     }
 }

@@ -3,11 +3,11 @@
 use crate::client::write;
 use crate::nemesis::leader;
 use crate::run::form_cluster;
+use crate::runtime::FaultRuntime;
 use crate::scenario::{ThirdVoter, settings};
 use crate::simulation::{SimEngine, Simulation, sleep};
 use model::NodeId;
 use openraft::async_runtime::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn run_situation_with<F: Future<Output = ()>>(
     for seed in 0..seeds {
         let simulation = Simulation::new(seed, None, false);
         simulation.lock().settings = settings;
-        SimRuntime::with_seed(seed).block_on(async {
+        FaultRuntime::with_seed(seed).block_on(async {
             form_cluster(&simulation, ThirdVoter::Node).await;
             wait_until("a leader with a quorum", || {
                 leader(&simulation).is_some_and(|engine| has_quorum(&engine))

@@ -7,7 +7,7 @@
 
 use crate::rng::SharedRng;
 use nonpoison::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
@@ -261,35 +261,36 @@ impl fmt::Debug for SimFile {
 }
 
 impl StorageBackend for SimFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.lock_if_running()?.cache.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let state = self.lock_if_running()?;
         let from = offset as usize;
-        let bytes = state.cache.get(from..from + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let bytes =
+            state.cache.get(from..from + out.len()).ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
         out.copy_from_slice(bytes);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut state = self.lock_for_write()?;
         state.cache.resize(len as usize, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut state = self.lock_if_running()?;
         state.count_operation(&self.disk.rng)?;
-        state.sync()
+        Ok(state.sync()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut state = self.lock_for_write()?;
         let from = offset as usize;
         let end = from + data.len();
-        let existing = state.cache.get(from..end).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let existing = state.cache.get(from..end).ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
         if state.sync == SyncMode::SkipsUnchangedWrites && existing == data {
             return Ok(());
         }

@@ -15,7 +15,6 @@ use model::stored::{
 };
 use model::{ClusterId, NodeId, RequestId, Secret, Timestamp};
 use openraft::async_runtime::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::engine::Role;
@@ -58,7 +57,7 @@ impl Report {
 /// Runs a scenario with a seed.
 pub fn run(scenario: &Scenario, seed: u64, mutation: Option<Mutation>, keep_log: bool) -> Report {
     let simulation = Simulation::new(seed, mutation, keep_log);
-    let mut runtime = SimRuntime::with_seed(seed);
+    let mut runtime = FaultRuntime::with_seed(seed);
     runtime.block_on(run_scenario(simulation.clone(), *scenario));
     // Drop the remaining tasks before the history is read.
     drop(runtime);

@@ -1,5 +1,5 @@
-//! The async runtime of the simulation: openraft's, extended with machine stalls and with processes that can be frozen
-//! or killed.
+//! The async runtime of the simulation: a deterministic executor, with machine stalls and with processes that can be
+//! frozen or killed.
 //!
 //! A stall (`stall_all_machines`) affects all machines. Every action of a simulated node, including message delivery,
 //! is triggered by a timer, so a stall is implemented by deferring timers. Timers that were due during the stall fire
@@ -9,17 +9,29 @@
 //! process, or inside [`Process::enter`]. The tasks of a frozen process are not polled until it resumes. The tasks of a
 //! killed process are dropped at their current await point, as with `kill -9`.
 
+mod executor;
+mod time;
+mod watch;
+
+pub use time::SimInstant;
+
+use executor::{Executor, TASK_PANICS};
+use futures::channel::oneshot;
+use futures::{FutureExt, TryFutureExt};
 use openraft::OptionalSend;
 use openraft::async_runtime::{AsyncRuntime, Instant};
-use openraft_rt_sim::{SimInstant, SimRuntime, SimSleep};
-use rand::RngExt;
+use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use time::{Elapsed, Sleep, Timeout};
 
 /// The maximum delay in microseconds between the end of a stall and a deferred timer. Machines and their tasks do not
 /// all resume at the same instant.
@@ -30,26 +42,10 @@ thread_local! {
     static STALLS: RefCell<Vec<Range<Duration>>> = const { RefCell::new(Vec::new()) };
 }
 
-thread_local! {
-    /// The number of tasks of this thread's simulation that have panicked.
-    static TASK_PANICS: Cell<u32> = const { Cell::new(0) };
-}
-
 /// Returns the number of tasks that have panicked in this thread's latest simulation. The executor catches panics, so a
 /// failed assertion in the product or in openraft would otherwise go unnoticed.
 pub fn task_panics() -> u32 {
     TASK_PANICS.get()
-}
-
-/// Counts the panic of the task that holds it.
-struct PanicCounter;
-
-impl Drop for PanicCounter {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            TASK_PANICS.set(TASK_PANICS.get() + 1);
-        }
-    }
 }
 
 /// Clears this thread's stalls and processes. Must be called before each simulation.
@@ -70,7 +66,7 @@ fn defer_past_stalls(mut deadline: SimInstant) -> SimInstant {
     let stall_at =
         |at: Duration| STALLS.with_borrow(|stalls| stalls.iter().find(|stall| stall.contains(&at)).cloned());
     while let Some(stall) = stall_at(deadline.elapsed_since_start()) {
-        let late = Duration::from_micros(SimRuntime::thread_rng().random_range(0..RESUME_JITTER_MICROS));
+        let late = Duration::from_micros(FaultRuntime::thread_rng().random_range(0..RESUME_JITTER_MICROS));
         deadline += stall.end - deadline.elapsed_since_start() + late;
     }
     deadline
@@ -134,7 +130,7 @@ impl Process {
 struct ProcessTask<F> {
     process: Process,
     task: Option<Pin<Box<F>>>,
-    thaw: Option<SimSleep>,
+    thaw: Option<Sleep>,
 }
 
 impl<F: Future> Future for ProcessTask<F> {
@@ -155,8 +151,8 @@ impl<F: Future> Future for ProcessTask<F> {
             }
             let thaw = this.thaw.get_or_insert_with(|| {
                 let late =
-                    Duration::from_micros(SimRuntime::thread_rng().random_range(0..RESUME_JITTER_MICROS));
-                SimRuntime::sleep_until(now + left + late)
+                    Duration::from_micros(FaultRuntime::thread_rng().random_range(0..RESUME_JITTER_MICROS));
+                Sleep::until(now + left + late)
             });
             if Pin::new(thaw).poll(context).is_pending() {
                 return Poll::Pending;
@@ -170,43 +166,56 @@ impl<F: Future> Future for ProcessTask<F> {
     }
 }
 
-/// openraft's simulation runtime, except that timers respect stalls and tasks respect the state of their process.
-#[derive(Debug)]
-pub struct FaultRuntime(SimRuntime);
+/// A deterministic runtime whose timers respect stalls, and whose tasks respect the state of their process.
+pub struct FaultRuntime(Rc<Executor>);
+
+impl FaultRuntime {
+    /// Returns a runtime whose random numbers are derived from `seed`.
+    pub fn with_seed(seed: u64) -> Self {
+        Self(Executor::new(seed))
+    }
+}
+
+impl std::fmt::Debug for FaultRuntime {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FaultRuntime").field("now", &self.0.now.get()).finish()
+    }
+}
+
+impl Drop for FaultRuntime {
+    fn drop(&mut self) {
+        self.0.drop_tasks();
+    }
+}
 
 impl AsyncRuntime for FaultRuntime {
-    type JoinError = <SimRuntime as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <SimRuntime as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = <SimRuntime as AsyncRuntime>::Sleep;
+    type JoinError = oneshot::Canceled;
+    type JoinHandle<T: OptionalSend + 'static> = oneshot::Receiver<T>;
+    type Sleep = Sleep;
     type Instant = SimInstant;
-    type TimeoutError = <SimRuntime as AsyncRuntime>::TimeoutError;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = <SimRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = <SimRuntime as AsyncRuntime>::ThreadLocalRng;
-    type Mpsc = <SimRuntime as AsyncRuntime>::Mpsc;
-    type Watch = <SimRuntime as AsyncRuntime>::Watch;
-    type Oneshot = <SimRuntime as AsyncRuntime>::Oneshot;
-    type Mutex<T: OptionalSend + 'static> = <SimRuntime as AsyncRuntime>::Mutex<T>;
+    type TimeoutError = Elapsed;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
+    type ThreadLocalRng = SmallRng;
+    type Watch = watch::OrderedWatch;
+    // These need no tokio runtime, and serve their waiters in FIFO order.
+    type Mpsc = TokioMpsc;
+    type Oneshot = TokioOneshot;
+    type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
 
-    fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        SimRuntime::sleep_until(defer_past_stalls(deadline))
+    fn sleep_until(deadline: SimInstant) -> Sleep {
+        Sleep::until(defer_past_stalls(deadline))
     }
 
-    fn sleep(duration: Duration) -> Self::Sleep {
+    fn sleep(duration: Duration) -> Sleep {
         Self::sleep_until(SimInstant::now() + duration)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: Self::Instant,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        SimRuntime::timeout_at(defer_past_stalls(deadline), future)
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: SimInstant, future: F) -> Timeout<F> {
+        Timeout { future: Box::pin(future), deadline: Self::sleep_until(deadline) }
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        duration: Duration,
-        future: F,
-    ) -> Self::Timeout<R, F> {
-        Self::timeout_at(SimInstant::now() + store::engine::runtime_timeout(duration), future)
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Timeout<F> {
+        Self::timeout_at(SimInstant::now() + duration, future)
     }
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
@@ -214,39 +223,56 @@ impl AsyncRuntime for FaultRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let future = async move {
-            let _counter = PanicCounter;
-            future.await
+        let (sender, handle) = oneshot::channel();
+        let task = match POLLED.get() {
+            None => future.boxed(),
+            Some(process) => ProcessTask { process, task: Some(Box::pin(future)), thaw: None }.boxed(),
         };
-        match POLLED.get() {
-            None => SimRuntime::spawn(future),
-            Some(process) => {
-                SimRuntime::spawn(ProcessTask { process, task: Some(Box::pin(future)), thaw: None })
-            }
-        }
+        Executor::current().spawn(task.map(|output| drop(sender.send(output))).boxed());
+        handle
     }
 
-    fn is_panic(join_error: &Self::JoinError) -> bool {
-        SimRuntime::is_panic(join_error)
+    // A task loses its sender only by a panic, because the task of a killed process stays pending.
+    fn is_panic(_: &Self::JoinError) -> bool {
+        true
     }
 
-    fn thread_rng() -> Self::ThreadLocalRng {
-        SimRuntime::thread_rng()
+    fn thread_rng() -> SmallRng {
+        SmallRng::from_rng(&mut Executor::current().rng.borrow_mut())
     }
 
-    fn new(threads: usize) -> Self {
-        Self(SimRuntime::new(threads))
+    fn new(_threads: usize) -> Self {
+        Self::with_seed(0)
     }
 
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         self.0.block_on(future)
     }
 
+    // The default implementation starts a thread, whose timing would not be reproducible.
     fn spawn_blocking<F, T>(task: F) -> impl Future<Output = Result<T, std::io::Error>> + Send
     where
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        SimRuntime::spawn_blocking(task)
+        Self::spawn(async move { task() }).map_err(std::io::Error::other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runtime_passes_the_conformance_suite_of_openraft() {
+        openraft::testing::runtime::Suite::<FaultRuntime>::test_all();
+    }
+
+    #[test]
+    fn panic_of_a_task_is_counted() {
+        reset();
+        let task = || FaultRuntime::spawn(async { panic!("a failed assertion") });
+        let joined: Result<(), _> = FaultRuntime::with_seed(1).block_on(async { task().await });
+        assert_eq!((joined, task_panics()), (Err(oneshot::Canceled), 1));
     }
 }

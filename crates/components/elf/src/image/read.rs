@@ -139,7 +139,7 @@ fn relocation_tables<'data, Elf: FileHeader>(
 fn string_table(bytes: &[u8], size: Option<u64>) -> Result<Strings<'_>, String> {
     let length = size.and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
     let strings = bytes.get(..length).ok_or("its table of names is longer than the file")?;
-    Ok(Strings(StringTable::new(strings, 0, u64::try_from(length).unwrap_or(0))))
+    Ok(Strings(StringTable::new(strings)))
 }
 
 /// Returns the path in `PT_INTERP`.

@@ -72,14 +72,14 @@ impl Header {
             return Err(ArchiveError::TooLarge { what: "a header", most: BYTES_MAX });
         }
         let list = read_exact_vec(file, values * ENTRY_LEN as u64)?;
-        let value = |entry: &[u8]| Value {
+        let value = |entry: &[u8; ENTRY_LEN]| Value {
             tag: decode_big_endian(&entry[..4]) as u32,
             kind: decode_big_endian(&entry[4..8]) as u32,
             offset: decode_big_endian(&entry[8..12]) as usize,
             count: decode_big_endian(&entry[12..]) as usize,
         };
         Ok(Self {
-            values: list.chunks_exact(ENTRY_LEN).map(value).collect(),
+            values: list.as_chunks().0.iter().map(value).collect(),
             bytes: read_exact_vec(file, length)?,
         })
     }

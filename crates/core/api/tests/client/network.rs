@@ -30,7 +30,7 @@ fn issue_certificate(authority: &Authority, params: &CertificateParams) -> (rcge
 /// Configures a server with a certificate from `authority` that requires client certificates from `clients`.
 fn server(authority: &Authority, params: &CertificateParams, clients: Option<&Authority>) -> ServerConfig {
     let (certificate, key) = issue_certificate(authority, params);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls_provider::crypto_provider();
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap();
@@ -122,7 +122,7 @@ async fn untrusted_server_is_rejected_with_cause() {
 async fn tls_1_2_server_is_rejected() {
     let ca = new_ca();
     let (certificate, key) = issue_certificate(&ca, &node_params(SERVER_NAME));
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(tls_provider::crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS12])
         .unwrap()
         .with_no_client_auth()

@@ -41,7 +41,7 @@ pub(super) fn possible_remedies(
     capabilities: FencingCapabilities,
     need: &ProtectionNeed,
 ) -> Vec<Remedy> {
-    let pause = Some(Remedy::PauseLimit).filter(|_| capabilities.guest);
+    let pause = capabilities.guest.then_some(Remedy::PauseLimit);
     // Where a gate is possible, it shortens the wait more than any watchdog.
     let gate = match (need.exclusive, need.enforcement) {
         (Exclusive::Gate, Enforcement::NftablesGate) => Some(Remedy::Ebpf),
@@ -49,7 +49,7 @@ pub(super) fn possible_remedies(
         (Exclusive::Process, Enforcement::None) => Some(Remedy::DeclareGate),
         _ => None,
     };
-    let watchdog = Some(Remedy::Watchdog).filter(|_| capabilities.watchdog.is_none());
+    let watchdog = capabilities.watchdog.is_none().then_some(Remedy::Watchdog);
     let specific: Vec<Option<Remedy>> = match protection {
         Protection::NotNeeded => return Vec::new(),
         Protection::Gate | Protection::Reservation => vec![],
@@ -61,6 +61,6 @@ pub(super) fn possible_remedies(
         Protection::None(MissingProtection::Enforcement) => vec![gate, watchdog, Some(Remedy::StallPolicy)],
     };
     let waits_for_a_lease = !matches!(protection, Protection::None(_));
-    let profile = Some(Remedy::Profile).filter(|_| waits_for_a_lease);
+    let profile = waits_for_a_lease.then_some(Remedy::Profile);
     specific.into_iter().chain([Some(Remedy::Fence), profile]).flatten().collect()
 }

@@ -63,9 +63,7 @@ impl World {
         if self.kind == Kind::Process {
             // Before the deadline the watchdog is fed continuously, so these steps would add nothing.
             if state.holder.overdue_ownerships(state.now(H)).next().is_some() {
-                steps.extend(
-                    [Some(Step::Feed).filter(|_| state.feeding), Some(Step::Kill)].into_iter().flatten(),
-                );
+                steps.extend([state.feeding.then_some(Step::Feed), Some(Step::Kill)].into_iter().flatten());
             }
         }
         if state.holder_applied < state.log {

@@ -129,7 +129,7 @@ impl World {
         let timeout = if self.mutation == Mutation::WatchdogTwice { WATCHDOG * 2 / 3 } else { WATCHDOG };
         let watchdog = settings.validate_watchdog(timeout, Duration::ZERO).unwrap();
         let capabilities = FencingCapabilities {
-            watchdog: Some(watchdog).filter(|_| self.kind == Kind::Process),
+            watchdog: (self.kind == Kind::Process).then_some(watchdog),
             guest: self.pauses && self.mutation != Mutation::NoPause,
         };
         let (exclusive, guard) = match self.kind {

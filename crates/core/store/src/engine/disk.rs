@@ -7,11 +7,12 @@
 //! The queue consists of a mutex and a waker, and is independent of the async runtime.
 
 use super::failure::{DiskError, catch_redb_panic};
+use super::open::FileLock;
 use super::open::tables::{LOG, SINGLE};
 use super::record::RecordName;
 use futures::channel::oneshot;
 use nonpoison::{Mutex, RwLock};
-use redb::{Database, Durability, ReadableDatabase};
+use redb::{Database, Durability, ReadableDatabase, ReadableTable};
 use std::mem;
 use std::ops::Range;
 use std::sync::MutexGuard;
@@ -44,6 +45,8 @@ pub(crate) struct Disk {
     queue: Mutex<Queue>,
     /// `None` once the file is closed. Later reads return an error.
     file: RwLock<Option<Database>>,
+    /// Released after the file has been closed. `None` for a backend that is not a file.
+    lock: Mutex<Option<FileLock>>,
 }
 
 #[derive(Default)]
@@ -66,8 +69,8 @@ pub(super) struct Batch {
 }
 
 impl Disk {
-    pub(crate) fn new(file: Database) -> Self {
-        Self { queue: Mutex::default(), file: RwLock::new(Some(file)) }
+    pub(super) fn new(file: Database, lock: Option<FileLock>) -> Self {
+        Self { queue: Mutex::default(), file: RwLock::new(Some(file)), lock: Mutex::new(lock) }
     }
 
     /// Queues writes. `done` is called once they are durable or have failed.
@@ -226,6 +229,7 @@ impl Disk {
         {
             tracing::warn!(%error, "could not close the database file cleanly; it will be recovered when opened");
         }
+        *self.lock.lock() = None;
         let mut queue = self.queue();
         queue.released = true;
         queue.waiting_for_release.clear();

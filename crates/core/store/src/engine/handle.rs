@@ -20,8 +20,7 @@ use model::stored::{ClusterState, Outcome, Proposal, Versioned};
 use openraft::alias::{InstantOf, WatchOf, WatchReceiverOf};
 use openraft::async_runtime::{AsyncRuntime, Watch, WatchReceiver};
 use openraft::errors::{
-    ChangeMembershipError, ClientWriteError, Fatal, ForwardReason, ForwardToLeader, InitializeError,
-    RaftError,
+    ChangeMembershipError, ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError,
 };
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::VoteRequest;
@@ -174,7 +173,9 @@ impl<R: AsyncRuntime> Engine<R> {
                 let base = <InstantOf<Types<R>> as Instant>::now();
                 let shared =
                     Shared { node, settings, raft, ended, disk, states, base, peers, fetched, executor };
-                Ok(Self(Arc::new(shared)))
+                let engine = Self(Arc::new(shared));
+                engine.allow_elections(elects);
+                Ok(engine)
             }
             Err(error) => {
                 disk.close().await;
@@ -185,7 +186,7 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Enables the elections that [`OpenStore::with_elections_disabled`] disabled.
     pub fn enable_elections(&self) {
-        self.0.raft.runtime_config().elect(true);
+        self.allow_elections(true);
     }
 
     /// Forms a single-node cluster. Returns `true` if this call formed it. Later calls, including those after a
@@ -193,9 +194,8 @@ impl<R: AsyncRuntime> Engine<R> {
     pub async fn initialize(&self) -> Result<bool, ProposeError> {
         match self.0.raft.initialize(BTreeSet::from([self.0.node])).await {
             Ok(()) => Ok(true),
-            Err(RaftError::APIError(InitializeError::NotAllowed(_) | InitializeError::NotInMembers(_))) => {
-                Ok(false)
-            }
+            // A membership of this node alone is valid, so openraft refuses it only if the log or the vote is not empty.
+            Err(RaftError::APIError(_)) => Ok(false),
             Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(self.stop_reason(&fatal))),
         }
     }
@@ -324,7 +324,7 @@ impl<R: AsyncRuntime> Engine<R> {
             leader_age,
             last_log: metrics.last_log_index,
             applied: metrics.last_applied.map(|id| id.index),
-            learners: members.learner_ids().collect(),
+            learners: members.non_write_voter_ids().collect(),
             changing: members.get_joint_config().len() > 1
                 || metrics.membership_config.log_id() != metrics.committed_membership_config.log_id(),
             peers: peer_statuses(&metrics, &self.0.peers.logs.acknowledged, &quorum.keepalives),
@@ -426,8 +426,8 @@ impl<R: AsyncRuntime> Engine<R> {
         Ok(())
     }
 
-    /// Steps down if the transfer in `term` is still pending. openraft would wait forever, without sending heartbeats or
-    /// campaigning, although this node may be the only one that can be elected.
+    /// Steps down if the transfer in `term` is still pending. openraft would keep the role, without sending heartbeats or
+    /// accepting writes, until this node wins a pre-vote.
     ///
     /// Only a higher vote ends a term, so this node casts the one that `to` should have requested. That elects nobody: a
     /// vote counts only as the response to a real request, whose log is compared again.
@@ -435,8 +435,9 @@ impl<R: AsyncRuntime> Engine<R> {
         if self.leading_term().is_some_and(|leading| leading.term == term) {
             let (vote, last_log_id) =
                 (Vote::new(term.saturating_add(1), to), self.0.peers.logs.last_log_id());
+            let leadership_transfer_from = Some(Vote::new_committed(term, self.0.node));
             // This fails only if the core has exited.
-            let _ = self.0.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer: true }).await;
+            let _ = self.0.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer_from }).await;
         }
     }
 

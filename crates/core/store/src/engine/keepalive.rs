@@ -78,7 +78,7 @@ impl<R: AsyncRuntime> Engine<R> {
         let vote = self.0.peers.logs.vote();
         let mut state = self.sessions().lock();
         state.following.take_if(|session| Some(session.vote) != vote);
-        self.update_timers(&mut state);
+        self.update_timers(&state);
         let is_quiescent = state.leading.as_ref().is_some_and(Leading::is_quiescent);
         let mut tick = match &mut state.following {
             Some(session) => self.tick_follower(now, session, request),
@@ -147,6 +147,13 @@ impl<R: AsyncRuntime> Engine<R> {
                 .is_some_and(|session| session.rounds.has_leader_lease(now))
     }
 
+    /// Sets whether this node campaigns when it has heard neither Raft heartbeats nor rounds for an election timeout.
+    pub(super) fn allow_elections(&self, may_campaign: bool) {
+        let mut state = self.sessions().lock();
+        state.may_campaign = may_campaign;
+        self.update_timers(&state);
+    }
+
     /// Resumes openraft's timers on a leader or a follower.
     pub(super) fn end_quiescence(&self) {
         let mut state = self.sessions().lock();
@@ -154,7 +161,7 @@ impl<R: AsyncRuntime> Engine<R> {
         if let Some(leading) = &mut state.leading {
             leading.wake(self.sessions().now());
         }
-        self.update_timers(&mut state);
+        self.update_timers(&state);
     }
 
     /// Prepares a leader for a change. openraft rejects writes unless a majority has recently responded to its own
@@ -225,7 +232,7 @@ impl<R: AsyncRuntime> Engine<R> {
             let _timer = R::spawn(async move {
                 R::sleep(delay).await;
                 if let Some(engine) = shared.upgrade().map(Engine) {
-                    engine.update_timers(&mut engine.sessions().lock());
+                    engine.update_timers(&engine.sessions().lock());
                 }
             });
         }
@@ -273,12 +280,18 @@ impl<R: AsyncRuntime> Engine<R> {
     }
 
     /// Suspends openraft's timers on a quiescent leader, and on a follower until its election timeout has expired.
-    fn update_timers(&self, state: &mut State) {
+    fn update_timers(&self, state: &State) {
         let now = self.sessions().now();
         let suspends = state.leading.as_ref().is_some_and(Leading::is_quiescent)
             || state.following.as_ref().is_some_and(|session| session.rounds.election_delay(now).is_some());
-        if std::mem::replace(&mut state.are_timers_suspended, suspends) != suspends {
-            self.0.raft.runtime_config().tick(!suspends);
+        let (sends_heartbeats, campaigns) = (!suspends, !suspends && state.may_campaign);
+        // Setting a switch wakes openraft's core, even if the value is unchanged.
+        let switches = self.0.raft.runtime_config();
+        if switches.is_tick_enabled() != sends_heartbeats {
+            switches.tick(sends_heartbeats);
+        }
+        if switches.is_elect_enabled() != campaigns {
+            switches.elect(campaigns);
         }
     }
 }

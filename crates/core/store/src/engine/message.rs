@@ -4,14 +4,14 @@
 //! bytes; only this module encodes and decodes them.
 
 use super::keepalive::SessionKey;
+use super::rpc::{AppendReply, Candidacy};
 use super::types::{LogId, SnapshotData, SnapshotMeta, Types, Vote};
 use model::NodeId;
 use model::stored::{DocumentError, Versioned};
 use openraft::async_runtime::AsyncRuntime;
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -52,9 +52,9 @@ pub(crate) enum PeerRequest<R: AsyncRuntime> {
         request: AppendEntriesRequest<Types<R>>,
     },
     /// A candidate's vote request.
-    Vote(VoteRequest<Types<R>>),
+    Vote(Candidacy),
     /// A pre-vote request: asks whether the vote would be granted, without changing any state.
-    PreVote(VoteRequest<Types<R>>),
+    PreVote(Candidacy),
     /// A leadership transfer to this node, or the announcement of a transfer to another node.
     Transfer(TransferLeaderRequest<Types<R>>),
     /// The complete state, for a node that is too far behind to catch up from the log.
@@ -140,7 +140,7 @@ impl<R: AsyncRuntime> PeerRequest<R> {
 #[serde(rename_all = "kebab-case", bound = "")]
 pub(crate) enum PeerReply<R: AsyncRuntime> {
     /// The response to an append request.
-    Append(AppendEntriesResponse<Types<R>>),
+    Append(AppendReply),
     /// The response to a vote or pre-vote request.
     Vote(VoteResponse<Types<R>>),
     /// The response to a leadership transfer.
@@ -159,7 +159,7 @@ impl<R: AsyncRuntime> PeerReply<R> {
     /// Returns whether this response counts toward the quorum of the requesting leader of `term`.
     pub(crate) fn accepts_leader(&self, term: u64) -> bool {
         match self {
-            Self::Append(reply) => !matches!(reply, AppendEntriesResponse::HigherVote(_)),
+            Self::Append(reply) => !matches!(reply, AppendReply::HigherVote(_)),
             // A rejection contains the newer vote that the responder holds.
             Self::Snapshot(reply) => reply.vote.leader_id.term <= term,
             Self::Vote(_) | Self::Transfer(_) | Self::State(_) | Self::Log(_) | Self::Stopped(_) => false,

@@ -10,6 +10,7 @@ use super::log::LogStore;
 use super::message::{PeerReply, PeerRequest, PeerResponse, decode, encode};
 use super::passive_voter::{PlaceVoter, VotePlaces};
 use super::quorum::{ELECTIONS_DEFERRED_REASON, QuorumTracker};
+use super::rpc::AppendReply;
 use super::sealing::{SealingPolicy, seal_entries, seal_state};
 use super::settings::EngineSettings;
 use super::timeouts;
@@ -22,8 +23,8 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,9 +142,8 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers<R> {
 
 /// The RPC client for one peer.
 ///
-/// `stream_append` must keep openraft's default implementation, which has one request in flight at a time. With several
-/// in flight, openraft (`drain_acked`) applies a response to every later append that ends at the same entry, and
-/// timestamps it with the last of them. An unacknowledged empty append would then count toward a quorum.
+/// `stream_append` must keep openraft's default implementation, which has one request in flight at a time. The detection
+/// of lost entries and of repeated heartbeats assumes that responses arrive in the order of their requests.
 pub(crate) struct Link<R: AsyncRuntime> {
     target: NodeId,
     transport: Arc<dyn Transport>,
@@ -165,13 +165,13 @@ impl<R: AsyncRuntime> Link<R> {
         before: Option<LogId>,
         acknowledged: Option<LogId>,
         sent: Option<LogId>,
-        reply: &AppendEntriesResponse<Types<R>>,
+        reply: AppendReply,
     ) {
         match (reply, sent, acknowledged) {
-            (AppendEntriesResponse::Success, Some(sent), _) => {
+            (AppendReply::Success, Some(sent), _) => {
                 self.logs.acknowledged.record_peer_append(self.target, term, sent);
             }
-            (AppendEntriesResponse::Conflict, _, Some(last)) if before <= acknowledged => {
+            (AppendReply::Conflict, _, Some(last)) if before <= acknowledged => {
                 self.logs.acknowledged.record_peer_loss(self.target, last);
             }
             _ => {}
@@ -245,9 +245,9 @@ pub(super) fn network_error<R: AsyncRuntime>(reason: impl ToString) -> RPCError<
     RPCError::Network(NetworkError::from_string(reason))
 }
 
-/// Returns the error for a response of the wrong type.
+/// Returns the error for a response that cannot belong to its request.
 fn unexpected_response<R: AsyncRuntime>() -> RPCError<Types<R>> {
-    network_error("the response type does not match the request")
+    network_error("the response does not match the request")
 }
 
 impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
@@ -257,7 +257,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         &mut self,
         mut request: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
+    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
         if let Some(place) = self.places.storage_location(self.target) {
             return self.places.handle_append((self.target, &place), &request, option.hard_ttl()).await;
         }
@@ -283,16 +283,11 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         if let Some(offer) = offer.filter(|_| response.accepts_keepalives) {
             self.quorum.keepalives.record_acceptance(&offer);
         }
-        if is_sparse && matches!(reply, AppendEntriesResponse::Success) {
+        if is_sparse && reply == AppendReply::Success {
             self.heartbeats.record_success(content);
         }
-        self.track_peer_position(term, before, acknowledged, sent, &reply);
-        match reply {
-            AppendEntriesResponse::Success if message.shortened => {
-                Ok(AppendEntriesResponse::PartialSuccess(sent))
-            }
-            reply => Ok(reply),
-        }
+        self.track_peer_position(term, before, acknowledged, sent, reply);
+        reply.to_result(before, sent.or(before)).ok_or_else(unexpected_response)
     }
 
     async fn vote(
@@ -304,8 +299,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         if let Some(place) = self.places.storage_location(self.target) {
             return self.places.handle_vote(&place, &request, option.hard_ttl()).await;
         }
-        let (began, timeout) = (self.quorum.campaigns.now(), timeouts::runtime_timeout(option.hard_ttl()));
-        match self.send_request(PeerRequest::Vote(request), timeout).await? {
+        let (began, timeout) =
+            (self.quorum.campaigns.now(), timeouts::durable_request_timeout(option.hard_ttl()));
+        match self.send_request(PeerRequest::Vote(request.into()), timeout).await? {
             PeerReply::Vote(reply) => {
                 if reply.vote_granted {
                     self.quorum.campaigns.record_granted_vote(began);
@@ -333,7 +329,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
             return self.places.pre_vote(&place, &request, option.hard_ttl()).await;
         }
         match self
-            .send_request(PeerRequest::PreVote(request), timeouts::short_request_timeout(option.hard_ttl()))
+            .send_request(
+                PeerRequest::PreVote(request.into()),
+                timeouts::short_request_timeout(option.hard_ttl()),
+            )
             .await?
         {
             PeerReply::Vote(reply) => Ok(reply),
@@ -347,7 +346,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types<R>>, RPCError<Types<R>>> {
         match self
-            .send_request(PeerRequest::Transfer(request), timeouts::runtime_timeout(option.hard_ttl()))
+            .send_request(
+                PeerRequest::Transfer(request),
+                timeouts::durable_request_timeout(option.hard_ttl()),
+            )
             .await?
         {
             PeerReply::Transfer(reply) => Ok(reply),
@@ -391,7 +393,6 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
 struct EncodedAppend {
     bytes: Vec<u8>,
     entries: usize,
-    shortened: bool,
 }
 
 /// Encodes `request`, dropping trailing entries until it fits [`APPEND_BYTES_MAX`] or has only one entry. Also returns
@@ -402,21 +403,19 @@ fn encode_append<R: AsyncRuntime>(
     session_key: Option<SessionKey>,
 ) -> Result<(EncodedAppend, Option<LogId>), RPCError<Types<R>>> {
     let quorum_age_ms = quorum_age.and_then(|age| u64::try_from(age.as_millis()).ok());
-    let mut shortened = false;
     loop {
         let entries = request.entries.len();
         let sent = request.entries.last().map(RaftEntry::log_id);
         let message = PeerRequest::Append { quorum_age_ms, session_key, request };
         let bytes = encode(&message);
         if entries <= 1 || bytes.as_ref().is_ok_and(|bytes| bytes.len() <= APPEND_BYTES_MAX) {
-            return Ok((EncodedAppend { bytes: bytes.map_err(network_error)?, entries, shortened }, sent));
+            return Ok((EncodedAppend { bytes: bytes.map_err(network_error)?, entries }, sent));
         }
         let PeerRequest::Append { request: mut longer, .. } = message else {
             return Err(unexpected_response());
         };
         longer.entries.truncate(entries / 2);
         request = longer;
-        shortened = true;
     }
 }
 

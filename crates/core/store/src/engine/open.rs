@@ -29,10 +29,10 @@ use super::types::{SnapshotData, SnapshotMeta};
 use super::verify;
 use model::NodeId;
 use redb::backends::FileBackend;
-use redb::{Builder, Database, DatabaseError, StorageBackend};
+use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fs::{OpenOptions, TryLockError};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -210,14 +210,29 @@ pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<Ope
         }
     }
     let file = OpenOptions::new().read(true).write(true).open(path).map_err(io)?;
-    // The lock belongs to the open file description, so redb, which takes the same lock, inherits it.
-    match file.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => return Err(OpenError::Locked { file: label }),
-        Err(TryLockError::Error(source)) => return Err(io(source)),
+    let lock = FileLock::acquire(&file).map_err(|error| match error {
+        TryLockError::WouldBlock => OpenError::Locked { file: label.clone() },
+        TryLockError::Error(source) => io(source),
+    })?;
+    open_locked(FileBackend::new(file), Some(lock), node, &label)
+}
+
+/// The `flock` that every release takes before it reads the file. redb's byte-range lock comes too late for that.
+pub(super) struct FileLock(File);
+
+impl FileLock {
+    fn acquire(file: &File) -> Result<Self, TryLockError> {
+        let file = file.try_clone().map_err(TryLockError::Error)?;
+        file.try_lock()?;
+        Ok(Self(file))
     }
-    let backend = FileBackend::new(file).map_err(|error| to_open_error(&label, error))?;
-    open_backend(backend, node, &label)
+}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child process shares the lock between `fork` and `exec`.
+        let _ = self.0.unlock();
+    }
 }
 
 /// Opens a database on any storage backend. `label` identifies the database in error messages.
@@ -225,13 +240,22 @@ pub fn open_file(path: &Path, node: NodeId, if_missing: IfMissing) -> Result<Ope
 /// # Errors
 /// [`OpenError`]. The contents of the storage are left unchanged.
 pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> Result<OpenStore, OpenError> {
+    open_locked(backend, None, node, label)
+}
+
+fn open_locked(
+    backend: impl StorageBackend,
+    lock: Option<FileLock>,
+    node: NodeId,
+    label: &str,
+) -> Result<OpenStore, OpenError> {
     let bytes = read_whole(&backend, label)?;
     let VerifiedContents { format, log, snapshot, sealing, voters } = verify::verify(&bytes, node, label)?;
-    let io = |source| OpenError::Io { file: label.to_owned(), source };
+    let io = |error: BackendError| OpenError::Io { file: label.to_owned(), source: error.into() };
     backend.write(0, &bytes).and_then(|()| backend.sync_data()).map_err(io)?;
     drop(bytes);
     let database = catch_open_panic(label, || builder().create_with_backend(backend))?;
-    let disk = Arc::new(Disk::new(database));
+    let disk = Arc::new(Disk::new(database, lock));
     Ok(OpenStore {
         node,
         format,
@@ -248,7 +272,7 @@ pub fn open_backend(backend: impl StorageBackend, node: NodeId, label: &str) -> 
 }
 
 fn read_whole(backend: &impl StorageBackend, label: &str) -> Result<Vec<u8>, OpenError> {
-    let io = |source| OpenError::Io { file: label.to_owned(), source };
+    let io = |error: BackendError| OpenError::Io { file: label.to_owned(), source: error.into() };
     let len = backend.len().map_err(io)?;
     let mut bytes = vec![0; usize::try_from(len).map_err(|_| damaged_error(label, "the file is too large"))?];
     backend.read(0, &mut bytes).map_err(io)?;
@@ -280,8 +304,7 @@ fn create_file(path: &Path, node: NodeId) -> Result<(), OpenError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).mode(0o600);
     let file = options.open(&temporary).map_err(io)?;
-    let backend = FileBackend::new(file).map_err(|error| to_open_error(&label, error))?;
-    create_backend(backend, node, &label)?;
+    create_backend(FileBackend::new(file), node, &label)?;
     std::fs::rename(&temporary, path).map_err(io)?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     OpenOptions::new().read(true).open(dir).and_then(|dir| dir.sync_all()).map_err(io)
@@ -318,6 +341,21 @@ pub(super) fn to_open_error(label: &str, error: DatabaseError) -> OpenError {
         DatabaseError::Storage(redb::StorageError::Io(source)) => OpenError::Io { file, source },
         DatabaseError::Storage(redb::StorageError::Corrupted(what)) => OpenError::Damaged { file, what },
         other => OpenError::Damaged { file, what: other.to_string() },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_is_released_although_another_descriptor_stays_open() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let try_again = || FileLock::acquire(&file.reopen().unwrap());
+        let lock = FileLock::acquire(file.as_file()).unwrap();
+        assert!(matches!(try_again(), Err(TryLockError::WouldBlock)));
+        drop(lock);
+        try_again().unwrap();
     }
 }
 

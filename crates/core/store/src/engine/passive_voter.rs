@@ -19,14 +19,14 @@ use super::machine_store::AppliedState;
 use super::network::network_error;
 use super::place::{RecordHistory, VoteRecord, VoteRecordError};
 use super::quorum::QuorumTracker;
+use super::timeouts::durable_request_timeout;
 use super::types::{LogId, Types, Vote};
 use model::NodeId;
 use model::stored::VotePlace;
 use openraft::alias::{MutexOf, WatchReceiverOf};
 use openraft::async_runtime::{AsyncRuntime, Mutex, WatchReceiver};
-use openraft::entry::RaftEntry;
 use openraft::errors::{RPCError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,11 +126,11 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
         place: (NodeId, &VotePlace),
         request: &AppendEntriesRequest<Types<R>>,
         timeout: Duration,
-    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
-        let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
+    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
+        let last = request.last_log_id();
         let timeout = if request.entries.is_empty() { timeout } else { timeout.max(APPEND_TIMEOUT_MIN) };
         let followed = self.follow_leader(place, request.vote, last, timeout).await?;
-        Ok(followed.map_or_else(AppendEntriesResponse::HigherVote, |()| AppendEntriesResponse::Success))
+        Ok(followed.map(|()| last).map_err(AppendError::HigherVote))
     }
 
     /// Accepts the entries of `leader` up to `last`. The inner error is the stored vote that supersedes the leader's.
@@ -189,7 +189,7 @@ impl<R: AsyncRuntime> PlaceVoter<R> {
     /// fails, either could obtain the tiebreaker's vote. The leader accesses it immediately and the follower later,
     /// so the leader remains in place and no group moves.
     fn defer_to_recent_leader(&self, request: &VoteRequest<Types<R>>) -> Result<(), RPCError<Types<R>>> {
-        match self.quorum.has_recent_leader_contact() && !request.leadership_transfer {
+        match self.quorum.has_recent_leader_contact() && request.leadership_transfer_from.is_none() {
             true => Err(unreachable_error("the tiebreaker is briefly reserved for the current leader")),
             false => Ok(()),
         }
@@ -241,7 +241,7 @@ async fn with_timeout<R: AsyncRuntime, T: Send>(
     timeout: Duration,
     access: impl Future<Output = Result<T, VotePlaceError>> + Send,
 ) -> Result<T, VotePlaceError> {
-    R::timeout(timeout, access).await.unwrap_or(Err(VotePlaceError::Timeout))
+    R::timeout(durable_request_timeout(timeout), access).await.unwrap_or(Err(VotePlaceError::Timeout))
 }
 
 fn unreachable_error<R: AsyncRuntime>(reason: &str) -> RPCError<Types<R>> {

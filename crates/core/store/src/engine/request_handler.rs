@@ -7,6 +7,7 @@ use super::handle::Engine;
 use super::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use super::quorum::ELECTIONS_DEFERRED_REASON;
 use super::raft_status::EngineStopReason;
+use super::rpc::{AppendReply, Candidacy};
 use super::types::Types;
 use futures::future::{Either, select};
 use model::NodeId;
@@ -15,7 +16,7 @@ use openraft::alias::InstantOf;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::entry::RaftEntry;
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -64,7 +65,7 @@ impl<R: AsyncRuntime> Engine<R> {
             PeerRequest::Append { quorum_age_ms, session_key, request } => {
                 let vote = request.vote;
                 let reply = self.handle_append(request, quorum_age_ms.map(Duration::from_millis)).await;
-                accepts_keepalives = matches!(reply, Ok(AppendEntriesResponse::Success))
+                accepts_keepalives = matches!(reply, Ok(AppendReply::Success))
                     && session_key.is_some_and(|key| self.accept_session_key(vote, key));
                 reply.map(PeerReply::Append)
             }
@@ -96,13 +97,15 @@ impl<R: AsyncRuntime> Engine<R> {
         &self,
         request: AppendEntriesRequest<Types<R>>,
         quorum_age: Option<Duration>,
-    ) -> Result<AppendEntriesResponse<Types<R>>, RaftError<Types<R>>> {
+    ) -> Result<AppendReply, RaftError<Types<R>>> {
         let (leader, now) = (request.vote.leader_id.voted_for, <InstantOf<Types<R>> as Instant>::now());
-        let reply = match request.entries.is_empty() {
+        let last = request.last_log_id();
+        let result = match request.entries.is_empty() {
             true => self.handle_heartbeat(request).await?,
             false => self.0.raft.append_entries(request).await?,
         };
-        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+        let reply = AppendReply::from_result(&result, last);
+        if !matches!(reply, AppendReply::HigherVote(_)) {
             self.0.peers.quorum.record_leader_contact(leader, now, quorum_age);
         }
         Ok(reply)
@@ -132,10 +135,10 @@ impl<R: AsyncRuntime> Engine<R> {
         }
     }
 
-    async fn handle_vote(&self, request: VoteRequest<Types<R>>) -> Result<PeerReply<R>, RaftError<Types<R>>> {
+    async fn handle_vote(&self, request: Candidacy) -> Result<PeerReply<R>, RaftError<Types<R>>> {
         let campaigns = &self.0.peers.quorum.campaigns;
         let began = campaigns.now();
-        let response = self.0.raft.vote(request).await?;
+        let response = self.0.raft.vote(request.to_request(self.0.peers.logs.vote())).await?;
         if response.vote_granted {
             campaigns.record_granted_vote(began);
         }
@@ -145,7 +148,7 @@ impl<R: AsyncRuntime> Engine<R> {
     async fn handle_pre_vote(
         &self,
         from: NodeId,
-        request: VoteRequest<Types<R>>,
+        request: Candidacy,
     ) -> Result<PeerReply<R>, RaftError<Types<R>>> {
         let (quorum, last_entry) = (&self.0.peers.quorum, request.last_log_id);
         // A witness campaigns too late to be a better candidate.
@@ -158,7 +161,7 @@ impl<R: AsyncRuntime> Engine<R> {
             return Ok(PeerReply::Stopped(ELECTIONS_DEFERRED_REASON.to_owned()));
         }
         // A pre-vote changes no state, so a granted one can still be refused here.
-        let response = self.0.raft.pre_vote(request).await?;
+        let response = self.0.raft.pre_vote(request.to_request(None)).await?;
         if response.vote_granted && is_deferred {
             return Ok(PeerReply::Stopped(UNREACHABLE_CANDIDATE_REASON.to_owned()));
         }
@@ -181,17 +184,15 @@ impl<R: AsyncRuntime> Engine<R> {
     async fn handle_heartbeat(
         &self,
         request: AppendEntriesRequest<Types<R>>,
-    ) -> Result<AppendEntriesResponse<Types<R>>, RaftError<Types<R>>> {
-        let vote = request.vote;
+    ) -> Result<AppendResult<Types<R>>, RaftError<Types<R>>> {
+        let (vote, last) = (request.vote, request.last_log_id());
         let response = pin!(self.0.raft.append_entries(request));
         // Submitted second, so it completes after openraft has processed the heartbeat. Polled second, so a rejection
         // of the heartbeat takes precedence.
         let follows_leader = pin!(self.0.raft.with_raft_state(move |state| *state.vote_ref() == vote));
         match select(response, follows_leader).await {
             Either::Left((response, _)) => response,
-            Either::Right((Ok(true), _)) if self.0.peers.logs.vote() == Some(vote) => {
-                Ok(AppendEntriesResponse::Success)
-            }
+            Either::Right((Ok(true), _)) if self.0.peers.logs.vote() == Some(vote) => Ok(Ok(last)),
             Either::Right((_, response)) => response.await,
         }
     }

@@ -75,7 +75,7 @@ impl EngineSettings {
             // The lag at which a learner counts as caught up. The default of 5,000 exceeds the length of the whole log.
             replication_lag_threshold: 10,
             // Detect a returning peer within a few heartbeats. A retry costs only one packet.
-            backoff: format!("{heartbeat}ms {heartbeat}ms {heartbeat}ms"),
+            backoff: Some(format!("{heartbeat}ms {heartbeat}ms {heartbeat}ms")),
             // Sufficient for the largest snapshot over the slowest link. Smaller snapshots get a shorter timeout
             // (`network.rs`).
             install_snapshot_timeout: 70_000,
@@ -84,8 +84,8 @@ impl EngineSettings {
             ..Config::default()
         }
         .validate()?;
-        // openraft sends a heartbeat at the first tick after this interval. Shorten it by 10%, so that a slightly early
-        // tick that follows a late one still sends a heartbeat.
+        // openraft counts this interval from the time at which it sent the previous heartbeat, so the delays of its timer
+        // add up. Shorten it by 10%, so that a heartbeat is still sent in every interval.
         config.heartbeat_interval -= config.heartbeat_interval.div_ceil(10);
         Ok(config)
     }

@@ -51,7 +51,7 @@ impl<R: AsyncRuntime> StallDetector<R> {
         let heartbeat = settings.heartbeat;
         let ticks = Mutex::new(TickHistory::new(heartbeat));
         let stalls = Arc::new(Self { base, heartbeat, ticks, has_external_ticks: AtomicBool::new(false) });
-        let _ticker = R::spawn(run_ticker(Arc::downgrade(&stalls), heartbeat / 2));
+        let _ticker = R::spawn(run_ticker(Arc::downgrade(&stalls), heartbeat));
         stalls
     }
 
@@ -79,9 +79,7 @@ async fn run_ticker<R: AsyncRuntime>(stalls: Weak<StallDetector<R>>, every: Dura
     {
         stalls.time_since_stall();
         drop(stalls);
-        // `sleep_until` is the only wait that the daemon's runtime aligns to its shared ticks (`aligned_runtime.rs`), so this
-        // causes no extra wake-up. The second shared tick from now is one heartbeat interval away.
-        R::sleep_until(<InstantOf<Types<R>> as Instant>::now() + every).await;
+        R::sleep(every).await;
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! openraft uses the heartbeat interval as the timeout of a heartbeat, and the minimum election timeout as that of a
 //! vote. With the timers of the profile `dedicated`, neither leaves time for a TLS handshake or a slow fsync. A cluster
-//! on slow disks could then elect no leader, not even to change its profile. The runtime therefore replaces such
-//! timeouts with a backstop, and the transport enforces the ones of this module.
+//! on slow disks could then elect no leader, not even to change its profile. openraft does not cancel a request
+//! after its timeout, and the transport enforces the ones of this module instead.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ const BACKSTOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// fsync, and disks can stall. Heartbeats carry no entries and do not wait for a disk.
 const APPEND_TIMEOUT_FACTOR: u32 = 5;
 
-/// Returns the timeout that an `AsyncRuntime` for the engine must apply when openraft asks for `requested`.
-pub fn runtime_timeout(requested: Duration) -> Duration {
+/// Returns the timeout of a vote, a leadership transfer or an access to a passive tiebreaker, which all wait for a disk.
+pub(super) fn durable_request_timeout(requested: Duration) -> Duration {
     if requested < REQUEST_TIMEOUT_MIN { BACKSTOP_TIMEOUT } else { requested }
 }
 
@@ -40,7 +40,7 @@ mod tests {
     fn only_timeouts_below_those_of_the_fast_profile_are_extended() {
         let ms = Duration::from_millis;
         let timeouts = |requested| {
-            [runtime_timeout(requested), append_timeout(requested, 0), append_timeout(requested, 1)]
+            [durable_request_timeout(requested), append_timeout(requested, 0), append_timeout(requested, 1)]
         };
         assert_eq!(timeouts(ms(7)), [ms(1_000), ms(18), ms(90)]);
         assert_eq!(timeouts(ms(18)), [ms(18), ms(18), ms(90)]);

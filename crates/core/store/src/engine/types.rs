@@ -5,7 +5,7 @@ use model::NodeId;
 use model::stored::Outcome;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::vote::leader_id_std;
-use openraft::{EntryPayload, RaftTypeConfig, impls};
+use openraft::{ChangeMembers, EntryPayload, RaftTypeConfig, impls};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<NodeId, ()>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = R;
@@ -43,13 +45,14 @@ pub(crate) type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
 pub(crate) type CommittedLeaderId = leader_id_std::CommittedLeaderId<u64>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
-pub(crate) type Payload = EntryPayload<SharedProposal, NodeId, ()>;
+pub(crate) type Membership = openraft::Membership<NodeId, ()>;
+pub(crate) type Payload = EntryPayload<SharedProposal, Membership>;
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId, ()>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, ()>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 /// A snapshot is the state itself, which is small enough to be stored and sent in one piece.
 pub(crate) type SnapshotData = Arc<model::stored::ClusterState>;
-pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, NodeId, (), SnapshotData>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, Membership, SnapshotData>;
 
 // The following traits are implemented manually, because a derive would require them of `R` as well.
 impl<R> fmt::Debug for Types<R> {

@@ -32,10 +32,7 @@ impl<R: AsyncRuntime> Engine<R> {
         let status = self.raft_status();
         // If no leader has been heard from yet, measure from the start of the engine.
         let silence = status.leader_age.unwrap_or_else(|| self.0.base.elapsed());
-        self.0
-            .raft
-            .runtime_config()
-            .elect(silence > self.0.settings.election_max * WITNESS_ELECTION_TIMEOUT_FACTOR);
+        self.allow_elections(silence > self.0.settings.election_max * WITNESS_ELECTION_TIMEOUT_FACTOR);
         if status.role != Role::Leader {
             return;
         }

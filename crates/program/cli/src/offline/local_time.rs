@@ -4,7 +4,7 @@
 //! If the zone cannot be read, UTC is used and a note is printed.
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use planner::Now;
 use std::str::FromStr;
 
@@ -29,7 +29,7 @@ impl FromStr for TimeArg {
         let at = text.parse().map(Self::At).or_else(|_| text.parse().map(Self::Local));
         let read = at.map_err(|_| "expected 2026-11-22T14:00, 2026-11-22T14:00:00Z or now".to_owned())?;
         let year = match read {
-            Self::At(at) => at.to_zoned(TimeZone::UTC).year(),
+            Self::At(at) => at.to_zoned_datetime(TimeZone::UTC).year(),
             Self::Local(at) => at.year(),
             Self::Now => 1970,
         };
@@ -46,11 +46,11 @@ pub(super) fn system_zone() -> Option<TimeZone> {
 
 /// Converts `when` to the planner's time in `zone`. Returns `None` if it is out of range.
 pub(super) fn to_planner_time(when: TimeArg, zone: &TimeZone) -> Option<Now> {
-    let at: Zoned = match when {
-        TimeArg::Now => Timestamp::now().to_zoned(zone.clone()),
-        TimeArg::At(at) => at.to_zoned(zone.clone()),
+    let at: ZonedDateTime = match when {
+        TimeArg::Now => Timestamp::now().to_zoned_datetime(zone.clone()),
+        TimeArg::At(at) => at.to_zoned_datetime(zone.clone()),
         // A time in a daylight saving gap resolves to the following hour, and a repeated time to its first occurrence.
-        TimeArg::Local(at) => at.to_zoned(zone.clone()).ok()?,
+        TimeArg::Local(at) => at.to_zoned_datetime(zone.clone()).ok()?,
     };
     let unix_ms = u64::try_from(at.timestamp().as_millisecond()).ok()?;
     Some(Now::at(unix_ms, at.offset().seconds()))

@@ -215,7 +215,8 @@ impl Reader {
     /// Returns the inputs of the plan with this sequence number.
     pub(super) fn inputs(&self, seq: u64) -> Result<Option<PlanInputs>, redb::Error> {
         let transaction = self.0.begin_read()?;
-        let Some(line) = transaction.open_table(SUMMARIES)?.get(seq)? else { return Ok(None) };
+        let summaries = transaction.open_table(SUMMARIES)?;
+        let Some(line) = summaries.get(seq)? else { return Ok(None) };
         let line: IndexEntry = serde_json::from_slice(line.value())
             .map_err(|error| redb::Error::Corrupted(format!("plan {seq}: {error}")))?;
         let missing = || redb::Error::Corrupted(format!("a part of plan {seq} is missing"));

@@ -286,7 +286,7 @@ impl Cache {
             Arc::new(Plan { groups: groups.collect(), cluster_mounts: mounts.map(PathBuf::from).collect() })
         });
         let plan = plan.await;
-        self.plan = Some((state.spec.clone(), plan.clone())).filter(|_| !plan.groups.is_empty());
+        self.plan = (!plan.groups.is_empty()).then(|| (state.spec.clone(), plan.clone()));
         plan
     }
 

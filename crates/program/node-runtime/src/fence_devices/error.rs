@@ -66,13 +66,13 @@ pub(crate) enum UnfenceError {
     Closed(#[from] crate::member::DatabaseClosed),
     /// This node has no access to its storage, so no resource may start.
     #[error("could not unfence this node with {0}: {1}")]
-    Fenced(AbsolutePath, #[source] RegisterError),
+    Fenced(AbsolutePath, #[source] Box<RegisterError>),
     /// This node has access, but `on` has not run since the daemon started or the file changed.
     #[error(
         "the node may be unable to fence with {0}, because the `on` action has not run since the daemon started or \
          the file changed: {1}"
     )]
-    Outdated(AbsolutePath, #[source] RegisterError),
+    Outdated(AbsolutePath, #[source] Box<RegisterError>),
 }
 
 /// The reason why the `on` action of a storage fence did not succeed.

@@ -131,8 +131,8 @@ async fn unfence_with_device(
     if current.is_some_and(|known| known.checked_at.elapsed() < POLL_INTERVAL) {
         return Ok(());
     }
-    let fenced = |error| UnfenceError::Fenced(path.clone(), error);
-    let outdated = |error| UnfenceError::Outdated(path.clone(), error);
+    let fenced = |error| UnfenceError::Fenced(path.clone(), Box::new(error));
+    let outdated = |error| UnfenceError::Outdated(path.clone(), Box::new(error));
     match device.query_power().await.map_err(|error| fenced(error.into()))? {
         Power::On if current.is_some() => {}
         Power::On if !running.node.supports_protocol(3) && !is_idle(running) => {

@@ -192,7 +192,7 @@ fn member_alarms(overview: &StatusSources, quorum: &Quorum, of_leader: &[Alarm])
         }
         if node.peers(|peers| peers.clock_differs(other.id)) {
             let text = "the clock differs from this node's clock".to_owned();
-            alarm(events::ClockDiffers::ENTRY.id, name.clone(), text);
+            alarm(events::ClockDiffers::ENTRY.id, name, text);
         }
     }
     alarms

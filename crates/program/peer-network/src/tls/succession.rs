@@ -37,9 +37,9 @@ pub fn extend_chain(
 pub fn predecessors<'a>(chain: &'a [CertificateDer<'a>]) -> impl Iterator<Item = String> + 'a {
     let (mut successor, rest) = (chain.first(), chain.get(1..).unwrap_or_default());
     // In the chain of a server, the certificate of the CA precedes the pairs.
-    let pairs = rest[rest.len() % 2..].chunks_exact(2).take(PREDECESSORS_MAX);
-    pairs.map_while(move |pair| {
-        verify_link(&pair[0], &pair[1], successor.replace(&pair[1])?).map(|()| fingerprint(&pair[1]))
+    let (_, pairs) = rest.as_rchunks();
+    pairs.iter().take(PREDECESSORS_MAX).map_while(move |[link, predecessor]| {
+        verify_link(link, predecessor, successor.replace(predecessor)?).map(|()| fingerprint(predecessor))
     })
 }
 

@@ -37,7 +37,7 @@ impl Service {
         assert!(primaries <= 1, "{roles:?}");
         let all_run = roles.iter().all(|role| !role.is_empty()) && !has_stale_replica(nodes);
         let index = roles.iter().position(|role| role == "primary")?;
-        Some(nodes[index]).filter(|_| all_run)
+        all_run.then_some(nodes[index])
     }
 
     /// Starts, moves, stops and restarts the service, then kills the primary's node. Returns the last primary.

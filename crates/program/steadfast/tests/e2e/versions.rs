@@ -30,7 +30,7 @@ impl<'c> FakeJoiner<'c> {
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = params().self_signed(&key).unwrap();
         let private = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tls_provider::crypto_provider();
         let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.unwrap().with_no_client_auth();
         let config = Arc::new(config.with_single_cert(vec![certificate.der().clone()], private).unwrap());

@@ -98,8 +98,8 @@ fn parse_hex_address(hex: &str) -> Option<IpAddr> {
         8 => Some(Ipv4Addr::from(word(0)?).into()),
         32 => {
             let mut octets = [0; 16];
-            for (part, octets) in octets.chunks_exact_mut(4).enumerate() {
-                octets.copy_from_slice(&word(8 * part)?);
+            for (part, octets) in octets.as_chunks_mut().0.iter_mut().enumerate() {
+                *octets = word(8 * part)?;
             }
             Some(Ipv6Addr::from(octets).into())
         }

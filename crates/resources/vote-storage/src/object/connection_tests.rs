@@ -74,7 +74,7 @@ fn acceptor_for(
     key: &KeyPair,
 ) -> TlsAcceptor {
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls_provider::crypto_provider();
     // Unlike `with_single_cert`, this does not check that the key belongs to the certificate.
     let key = provider.key_provider.load_private_key(key).unwrap();
     let identity = rustls::sign::CertifiedKey::new(vec![certificate.der().clone()], key);

@@ -100,7 +100,7 @@ impl Run<'_> {
                 .filter(|incident| groups.contains(&names::original(&incident.group).as_str()))
             {
                 let start = incident.start.parse::<jiff::Timestamp>().context(&action)?;
-                let start = self.timeline.since_start(start.into());
+                let start = self.timeline.since_start(start.try_into().context(&action)?);
                 periods.push(start..start + Duration::from_millis(incident.duration_ms));
             }
             if incidents.len() < INCIDENTS_PER_PAGE {

@@ -83,7 +83,7 @@ fn client_config(presented: CertificateDer<'static>) -> Arc<ClientConfig> {
     let authority = CertificateDer::from_pem_slice(CA_PEM.as_bytes()).expect("valid PEM certificate");
     let mut roots = RootCertStore::empty();
     roots.add(authority).expect("valid CA certificate");
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(tls_provider::crypto_provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
         .with_root_certificates(roots)

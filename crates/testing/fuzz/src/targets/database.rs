@@ -3,7 +3,7 @@
 use super::{Target, ensure};
 use model::NodeId;
 use nonpoison::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::io;
 use std::sync::{Arc, LazyLock};
 use store::engine::{OpenStore, create_backend, open_backend};
@@ -69,8 +69,7 @@ fn apply_changes(changes: &[u8]) -> Vec<u8> {
     let (good, used) = &*VALID_FILE;
     let mut bytes = good.clone();
     // Further changes only cost time, because redb could no longer read the file.
-    for change in changes.chunks_exact(4).take(256) {
-        let &[operation, high, low, value] = change else { continue };
+    for &[operation, high, low, value] in changes.as_chunks().0.iter().take(256) {
         let position = usize::from(u16::from_be_bytes([high, low]));
         let at = used[position % used.len()];
         match operation % 4 {
@@ -112,29 +111,29 @@ impl MemoryFile {
 }
 
 impl StorageBackend for MemoryFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.bytes().len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.with_range(offset, out.len(), |part| out.copy_from_slice(part))
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.with_range(offset, out.len(), |part| out.copy_from_slice(part))?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let len = usize::try_from(len).map_err(io::Error::other)?;
         // A damaged file may request any size. Simulate a full disk instead of exhausting memory.
         if len > 64 << 20 {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
         self.0.lock().resize(len, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.with_range(offset, data.len(), |part| part.copy_from_slice(data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.with_range(offset, data.len(), |part| part.copy_from_slice(data))?)
     }
 }

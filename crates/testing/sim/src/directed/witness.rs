@@ -4,12 +4,12 @@ use super::{WAIT_TIMEOUT, cut_links, engine, wait_until};
 use crate::client::{proposal, token};
 use crate::nemesis::leader;
 use crate::run::form_cluster;
+use crate::runtime::FaultRuntime;
 use crate::scenario::ThirdVoter;
 use crate::simulation::{Simulation, spawn};
 use crate::witness;
 use model::NodeId;
 use openraft::async_runtime::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use store::engine::Role;
 
 const WITNESS: NodeId = NodeId(3);
@@ -18,7 +18,7 @@ const WITNESS: NodeId = NodeId(3);
 fn witness_relays_write_to_surviving_node() {
     for seed in 0..10 {
         let simulation = Simulation::new(seed, None, false);
-        SimRuntime::with_seed(seed).block_on(async {
+        FaultRuntime::with_seed(seed).block_on(async {
             form_cluster(&simulation, ThirdVoter::Witness).await;
             wait_until("a node leads", || {
                 leader(&simulation).is_some_and(|leader| leader.raft_status().node != WITNESS)

@@ -25,7 +25,8 @@ pub(crate) struct Sessions<R: AsyncRuntime> {
 pub(super) struct State {
     pub(super) leading: Option<Leading>,
     pub(super) following: Option<FollowerSession>,
-    pub(super) are_timers_suspended: bool,
+    /// Whether this node may campaign once its election timeout has expired.
+    pub(super) may_campaign: bool,
 }
 
 /// A follower's session with its leader.

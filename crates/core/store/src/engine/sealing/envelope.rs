@@ -40,7 +40,7 @@ impl WrappingKey {
         let (ephemeral, ciphertexts) = envelope.split_first_chunk::<32>()?;
         let ephemeral = PublicKey::from(*ephemeral);
         let cipher = cipher_for(&self.0.diffie_hellman(&ephemeral), &ephemeral, &PublicKey::from(&self.0))?;
-        ciphertexts.chunks_exact(CIPHERTEXT_LEN).find_map(|ciphertext| {
+        ciphertexts.as_chunks::<CIPHERTEXT_LEN>().0.iter().find_map(|ciphertext| {
             let mut text = ciphertext.to_vec();
             SealingKey::try_from(&*cipher.open_in_place(zero_nonce(), Aad::empty(), &mut text).ok()?).ok()
         })

@@ -5,8 +5,8 @@ use super::support::{
     NODE, NoPeers, RecordedNotices, TEST_TIMEOUT, form_cluster, settings, start, token, write,
 };
 use crate::engine::{DedicatedThread, Engine, EngineStopReason, ProposeError, Role, Tokio, open_backend};
-use redb::StorageBackend;
 use redb::backends::FileBackend;
+use redb::{BackendError, StorageBackend};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -35,27 +35,27 @@ impl FaultyBackend {
 }
 
 impl StorageBackend for FaultyBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.check_space()?;
         self.file.set_len(len)
     }
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         if self.faults.next_sync.swap(false, Ordering::Relaxed) {
-            return Err(io::Error::other("write-back failed"));
+            return Err(io::Error::other("write-back failed").into());
         }
         self.file.sync_data()
     }
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check_space()?;
         self.file.write(offset, data)
     }
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 }
@@ -63,7 +63,7 @@ impl StorageBackend for FaultyBackend {
 async fn start_on_faulty_disk(path: &Path) -> (Engine<Tokio>, Arc<Faults>) {
     let faults = Arc::new(Faults::default());
     let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
-    let backend = FaultyBackend { file: FileBackend::new(file).unwrap(), faults: Arc::clone(&faults) };
+    let backend = FaultyBackend { file: FileBackend::new(file), faults: Arc::clone(&faults) };
     let store = open_backend(backend, NODE, "cluster.db").unwrap();
     let notices = Arc::new(RecordedNotices::default());
     let engine = Engine::start(settings(), store, Arc::new(DedicatedThread), Arc::new(NoPeers), notices)

@@ -25,8 +25,8 @@ fn fresh_store() -> (TempDir, Arc<Disk>, LogStore, MachineStore<Tokio>) {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("db");
     let file = std::fs::File::create_new(&path).unwrap();
-    create_backend(FileBackend::new(file).unwrap(), NODE, "db").unwrap();
-    let disk = Arc::new(Disk::new(builder().open(path).unwrap()));
+    create_backend(FileBackend::new(file), NODE, "db").unwrap();
+    let disk = Arc::new(Disk::new(builder().open(path).unwrap(), None));
     let executor: Arc<dyn DiskExecutor> = Arc::new(DedicatedThread);
     executor.run(Box::pin(committer::run(Arc::clone(&disk), Arc::clone(&executor)))).unwrap();
     let (readers, _) = <WatchOf<Types<Tokio>> as Watch>::channel(AppliedState::default());

@@ -9,6 +9,7 @@ use crate::engine::Tokio;
 use crate::engine::acknowledged::Position;
 use crate::engine::message::{PeerReply, PeerRequest, PeerResponse, RefusedMessage, decode, encode};
 use crate::engine::open::Marker;
+use crate::engine::rpc::AppendReply;
 use crate::engine::types::{
     CommittedLeaderId, Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, Types, Vote,
 };
@@ -16,8 +17,8 @@ use crate::engine::verify::StoredSnapshot;
 use model::NodeId;
 use model::stored::{ClusterState, Versioned};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use openraft::{EntryPayload, Membership};
 use serde::Serialize;
@@ -82,7 +83,7 @@ fn messages_keep_their_form() {
         entries,
         leader_commit: Some(id(3, 7)),
     };
-    let candidate = || VoteRequest::<Types<Tokio>>::new(vote(false), Some(id(3, 9)));
+    let candidate = || VoteRequest::<Types<Tokio>>::new(vote(false), Some(id(3, 9))).into();
     let mut golden = Golden(Vec::new());
     golden.add(&Request::Append { quorum_age_ms: Some(12), session_key: None, request: append(entries()) });
     golden.add(&Request::Append { quorum_age_ms: None, session_key: None, request: append(Vec::new()) });
@@ -95,10 +96,10 @@ fn messages_keep_their_form() {
         state: Arc::new(ClusterState::default()),
     });
     for reply in [
-        AppendEntriesResponse::Success,
-        AppendEntriesResponse::PartialSuccess(Some(id(3, 8))),
-        AppendEntriesResponse::Conflict,
-        AppendEntriesResponse::HigherVote(vote(true)),
+        AppendReply::Success,
+        AppendReply::PartialSuccess(Some(id(3, 8))),
+        AppendReply::Conflict,
+        AppendReply::HigherVote(vote(true)),
     ] {
         golden.add(&Reply::Append(reply));
     }
@@ -110,7 +111,7 @@ fn messages_keep_their_form() {
     golden.add(&Reply::Stopped("its disk failed".to_owned()));
     for evidence_ns in [None, Some(250_000_000)] {
         golden.add(&PeerResponse {
-            reply: Reply::Append(AppendEntriesResponse::Success),
+            reply: Reply::Append(AppendReply::Success),
             evidence_ns,
             accepts_keepalives: false,
         });
@@ -120,7 +121,7 @@ fn messages_keep_their_form() {
 
 #[test]
 fn an_answer_without_evidence_is_that_of_the_version_before() {
-    let older = Versioned::encode(Reply::Append(AppendEntriesResponse::PartialSuccess(Some(id(3, 8)))));
+    let older = Versioned::encode(Reply::Append(AppendReply::PartialSuccess(Some(id(3, 8)))));
     let response: PeerResponse<Tokio> = decode(&older).unwrap();
     assert_eq!(response.evidence_ns, None);
     assert_eq!(encode(&response).unwrap(), older, "nor does the version before have to read anything new");
@@ -132,8 +133,8 @@ fn a_refusal_is_nothing_that_a_quorum_may_count_on() {
     let accepts = |reply: Reply, term| reply.accepts_leader(term);
     assert!(accepts(Reply::Snapshot(SnapshotResponse::new(vote(true))), 3));
     assert!(!accepts(Reply::Snapshot(SnapshotResponse::new(vote(true))), 2));
-    assert!(accepts(Reply::Append(AppendEntriesResponse::Conflict), 3));
-    assert!(!accepts(Reply::Append(AppendEntriesResponse::HigherVote(vote(true))), 2));
+    assert!(accepts(Reply::Append(AppendReply::Conflict), 3));
+    assert!(!accepts(Reply::Append(AppendReply::HigherVote(vote(true))), 2));
 }
 
 #[test]

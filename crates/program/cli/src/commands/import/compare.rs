@@ -40,7 +40,7 @@ pub(super) fn run(
     context: &mut Context<'_>,
 ) -> Result<Exit, CliError> {
     let (state, spec) = state_and_spec(import)?;
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     let now = planner::Now::at(now.timestamp().as_millisecond().unsigned_abs(), now.offset().seconds());
     let situation = |title: &str, old: &Placement, state: &OldState| Situation {
         situation: title.to_owned(),

@@ -100,7 +100,7 @@ pub(crate) fn tls_client(ca: &str, proof: Option<&ClientCertificate<'_>>) -> Cli
 fn tls_client_for(server_name: &str, ca: &str, proof: Option<&ClientCertificate<'_>>) -> ClientConnection {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = tls_provider::crypto_provider();
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.unwrap().with_root_certificates(roots);
     let config = match proof {

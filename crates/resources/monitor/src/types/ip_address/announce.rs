@@ -87,7 +87,7 @@ pub(super) fn start_announcing(
     }
     let repeat = async move {
         let mut conflict = ConflictTracker::default();
-        for number in 0_u64.. {
+        for number in 0..=u64::MAX {
             let is_new = number < INITIAL_REPEAT_COUNT;
             let pause = if number == 0 && first == FirstAnnouncement::Deferred {
                 ADOPTION_DELAY

@@ -47,7 +47,7 @@ pub(super) async fn check_candidate(spec: &Spec, host: &Host) -> OperationResult
 async fn check_directories(spec: &Spec, host: &Host, needs_parent: bool) -> OperationResult<()> {
     let wal_dir = spec.wal_dir.clone();
     let find_problem = move |dir: &Path| {
-        let own = Some(dir).filter(|_| needs_parent || dir.parent().is_some_and(Path::exists));
+        let own = (needs_parent || dir.parent().is_some_and(Path::exists)).then_some(dir);
         match own.into_iter().chain(wal_dir.as_deref()).find_map(find_directory_problem) {
             None => linked_dirs::find_problem(dir, wal_dir.as_deref()),
             problem => Ok(problem),

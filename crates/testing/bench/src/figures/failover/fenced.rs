@@ -82,8 +82,8 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, BenchError> {
     };
     let started = (0..MEMBERS).find_map(|index| times(index, "started").first().copied()).unwrap_or_default();
     let runs = times(leader, "agent");
-    let before = runs.chunks_exact(2).filter(|run| run[1] <= started);
-    let own: u64 = before.map(|run| run[1] - run[0]).sum();
+    let before = runs.as_chunks().0.iter().filter(|[_, ended]| *ended <= started);
+    let own: u64 = before.map(|[began, ended]| ended - began).sum();
     let first = runs.first().copied().unwrap_or_default();
     hosts.lab().heal()?;
     hosts.host(victim).start()?;

@@ -386,6 +386,7 @@ async fn exchange(
     let response = {
         let Some(world) = handle.get() else { return pending().await };
         let mut world = world.lock();
+        world.net.raft_senders.insert(from);
         if world.is_fault_phase() && world.rng.per_mille(10) {
             let later_us = world.rng.within(100, 1_000_000);
             spawn(deliver_duplicate(handle.clone(), (from, to), message.clone(), later_us));

@@ -157,6 +157,17 @@ fn idle_cluster_renews_leases_in_keepalives_and_still_accepts_writes() {
 }
 
 #[test]
+fn followers_that_receive_rounds_request_no_votes() {
+    simulate(0, async {
+        let mut cluster = Cluster::start(0, Mutation::None).await;
+        cluster.world.lock().net.raft_senders.clear();
+        cluster.run(10 * SECOND_US).await;
+        let leader = cluster.node(Role::Leader);
+        assert_eq!(cluster.world.lock().net.raft_senders, [leader].into());
+    });
+}
+
+#[test]
 fn group_moves_within_5_s_if_owner_cannot_receive_from_leader() {
     let fault = LinkFault::Packets(Role::Leader, Role::Owner);
     for seed in 0..4 {

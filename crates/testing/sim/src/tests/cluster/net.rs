@@ -88,6 +88,8 @@ pub(crate) struct Network {
     pub(crate) cut: Vec<Vec<Vec<bool>>>,
     /// Whether a tenth of the messages take up to 30 ms, also without a fault.
     pub(crate) has_jitter: bool,
+    /// The nodes that have sent a Raft request since a test last cleared this set.
+    pub(crate) raft_senders: BTreeSet<usize>,
 }
 
 impl Network {
@@ -96,6 +98,7 @@ impl Network {
             blocked: BTreeSet::new(),
             cut: vec![vec![vec![false; nodes]; nodes]; NETWORKS],
             has_jitter: true,
+            raft_senders: BTreeSet::new(),
         }
     }
 

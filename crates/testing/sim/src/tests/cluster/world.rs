@@ -1,6 +1,7 @@
 //! The state of a simulated cluster, and its event queue ordered by true time.
 
 use crate::runtime;
+use crate::runtime::{FaultRuntime, SimInstant};
 use crate::tests::cluster::daemon::Daemon;
 use crate::tests::cluster::database::{form_cluster, sleep_us};
 use crate::tests::cluster::equipment::Equipment;
@@ -25,7 +26,6 @@ use model::Moment;
 use model::desired::{ClusterSpec, Profile};
 use nonpoison::Mutex;
 use openraft::async_runtime::Instant as _;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use resource_api::{Outcome, ResourceId};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -349,7 +349,7 @@ pub(crate) fn run_without_faults(seed: u64, for_us: u64) -> RunResult {
 pub(crate) fn simulate<T: Send>(seed: u64, future: impl Future<Output = T>) -> T {
     use openraft::async_runtime::AsyncRuntime as _;
     runtime::reset();
-    let mut simulation = SimRuntime::with_seed(seed);
+    let mut simulation = FaultRuntime::with_seed(seed);
     simulation.block_on(future)
 }
 
