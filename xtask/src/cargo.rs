@@ -50,7 +50,7 @@ pub(crate) fn has_subcommand(subcommand: &str) -> bool {
 /// Builds the program `name` and other `targets` exactly as the tests build them, and runs the program.
 ///
 /// Cargo derives the features of dependencies from the selected packages, hence `--workspace`. It includes their
-/// dev-dependencies only if tests or examples are selected, hence `--examples`, although there are none.
+/// dev-dependencies only if tests or examples are selected, hence `--examples`.
 pub(crate) fn run_program(name: &str, targets: &[&str], args: &[&str]) -> Result<(), Failure> {
     run(
         &[&["build", "--config", BUILD_CONFIG, "--workspace", "--examples", "--bin", name], targets].concat()

@@ -1,11 +1,8 @@
-//! Test libraries. The C ones are compiled here; cargo builds the Rust example as a dependency of this test.
+//! Test libraries. The C ones are compiled here; cargo builds the Rust one as an example target.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
-
-// The dependency makes cargo build the shared library next to this test binary.
-use example_plugin as _;
 
 fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
@@ -13,9 +10,7 @@ fn workspace_root() -> PathBuf {
 
 /// The path of the example plug-in written in Rust.
 pub(crate) fn rust_example_path() -> PathBuf {
-    let library = std::env::current_exe().unwrap().with_file_name("libexample_plugin.so");
-    assert!(library.exists(), "cargo should have built {}", library.display());
-    library
+    test_support::built_example("librust_plugin.so")
 }
 
 /// A temporary directory for compiled libraries.

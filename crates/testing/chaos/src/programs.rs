@@ -9,7 +9,7 @@ const PLUGIN_HOST: &str = "steadfast-plugin-host";
 
 pub(crate) struct Programs {
     pub(crate) steadfast: Vec<u8>,
-    /// `None` if either file does not exist.
+    /// `None` if the program has no plug-in host.
     pub(crate) plugin: Option<Plugin>,
 }
 
@@ -25,7 +25,8 @@ impl Programs {
         let steadfast = fs::read(program).context(format!("read the program {}", program.display()))?;
         let packaged = program.with_file_name("../lib/steadfast").join(PLUGIN_HOST);
         let host = fs::read(program.with_file_name(PLUGIN_HOST)).or_else(|_| fs::read(packaged)).ok();
-        let library = fs::read(build_dir.join("deps/libexample_plugin.so")).ok();
-        Ok(Self { steadfast, plugin: host.zip(library).map(|(host, library)| Plugin { host, library }) })
+        let library = build_dir.join("examples/librust_plugin.so");
+        let library = fs::read(&library).context(format!("read the plug-in {}", library.display()))?;
+        Ok(Self { steadfast, plugin: host.map(|host| Plugin { host, library }) })
     }
 }

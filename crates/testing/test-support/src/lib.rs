@@ -1,8 +1,10 @@
-//! The seeded random number generator, and the checks of golden files and panics that tests share.
+//! What tests share: the seeded random number generator, checks of golden files and panics, and the paths of examples.
 
+mod examples;
 pub mod golden;
 mod panics;
 mod rng;
 
+pub use examples::built_example;
 pub use panics::assert_panics;
 pub use rng::Rng;

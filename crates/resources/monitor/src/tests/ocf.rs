@@ -22,16 +22,9 @@ fn registry(ocf_root: &Path, state: &Path) -> Registry {
     Registry::with_types([]).with_family("ocf", Arc::new(ocf))
 }
 
-/// The executable that emulates the Pacemaker tools: this crate's example, built next to the tests.
+/// The executable that emulates the Pacemaker tools: this crate's example.
 fn tools_executable() -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    tests.parent().and_then(Path::parent).unwrap().join("examples/monitor")
-}
-
-/// `cargo test` builds examples unless it is restricted to some targets, as with `--lib`.
-fn assert_tools_are_built() {
-    let path = tools_executable();
-    assert!(path.exists(), "{} is missing; run `cargo build -p monitor --examples`", path.display());
+    test_support::built_example("monitor")
 }
 
 async fn open(daemon: &mut Client, name: &str, kind: &str, parameters: &[(&str, &str)]) {

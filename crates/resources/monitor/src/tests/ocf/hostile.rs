@@ -280,7 +280,6 @@ fn only_executables_with_valid_names_are_listed() {
 
 #[test]
 fn agents_set_scores_and_query_node_name_through_tools() {
-    super::assert_tools_are_built();
     let script = "PATH=$PATH:/nowhere; case $1 in \
                 start) $HA_SBIN_DIR/crm_master -l reboot -v 7 && crm_attribute -l reboot -n mood -v 'good; $(x)';; \
                 promote) crm_attribute -p -v INFINITY;; \
@@ -362,7 +361,6 @@ fn instance_whose_promotion_was_cancelled_is_demoted_before_its_stop() {
 
 #[test]
 fn notes_of_agents_are_restored_in_next_monitor() {
-    super::assert_tools_are_built();
     let script = "case $1 in start) crm_attribute -l reboot -n mood -v good && crm_master -v 7;; \
                 monitor) [ \"$(crm_attribute -l reboot -n mood -G -q)\" = good ] && [ \"$(crm_master -G -q)\" = 7 ] && \
                 crm_mon -1 --output-as=xml | grep -q '<node name=\"n2\" .* online=\"false\"' || exit 7;; esac";

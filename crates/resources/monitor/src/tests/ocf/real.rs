@@ -17,7 +17,6 @@ fn root() -> PathBuf {
 
 /// Whether the agents are installed. If not, records the test as skipped.
 pub(super) fn installed(test: &str) -> bool {
-    super::assert_tools_are_built();
     let installed = root().join("resource.d/heartbeat/Dummy").exists();
     if !installed {
         lab::skip(test, "resource-agents is not installed");
