@@ -28,6 +28,7 @@ mod executor;
 mod failure;
 mod force;
 mod handle;
+mod joint_consensus;
 mod keepalive;
 mod learner_heartbeats;
 mod lease_hooks;

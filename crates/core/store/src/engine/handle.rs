@@ -14,7 +14,7 @@ use super::record::{self, RecordName};
 use super::sealing::SealingPolicy;
 use super::settings::EngineSettings;
 use super::types::{Types, Vote};
-use super::{DiskError, committer};
+use super::{DiskError, committer, joint_consensus};
 use model::NodeId;
 use model::stored::{ClusterState, Outcome, Proposal, Versioned};
 use openraft::alias::{InstantOf, WatchOf, WatchReceiverOf};
@@ -30,9 +30,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-type Raft<R> = openraft::Raft<Types<R>, MachineStore<R>>;
+pub(super) type Raft<R> = openraft::Raft<Types<R>, MachineStore<R>>;
 type ServerMetrics<R> = WatchReceiverOf<Types<R>, RaftServerMetrics<Types<R>>>;
-type WriteError<R> = RaftError<Types<R>, ClientWriteError<Types<R>>>;
+pub(super) type WriteError<R> = RaftError<Types<R>, ClientWriteError<Types<R>>>;
 
 /// A handle to a running engine. Clones refer to the same engine, which stops on [`Engine::shutdown`] or when the last
 /// clone is dropped.
@@ -379,16 +379,20 @@ impl<R: AsyncRuntime> Engine<R> {
         timeout: Duration,
     ) -> Result<(), MembershipChangeError> {
         self.wake_for_change().await;
-        let changed = R::timeout(timeout, self.0.raft.change_membership(change, keep)).await;
+        let changed =
+            R::timeout(timeout, joint_consensus::change_membership(&self.0.raft, change, keep)).await;
         let error = match changed {
-            Ok(Ok(_)) => return Ok(()),
+            Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error,
             Err(_elapsed) => return Err(ProposeError::Undecided.into()),
         };
         match error.api_error() {
-            Some(ClientWriteError::ChangeMembershipError(
-                ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
-            )) => Err(MembershipChangeError::Busy),
+            Some(
+                ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+                )
+                | ClientWriteError::PreconditionFailed(_),
+            ) => Err(MembershipChangeError::Busy),
             Some(ClientWriteError::ChangeMembershipError(other)) => {
                 Err(MembershipChangeError::Impossible(other.to_string()))
             }

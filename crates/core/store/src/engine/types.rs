@@ -1,11 +1,12 @@
 //! The types that openraft is instantiated with.
 
+use super::joint_consensus::JointEdit;
 use super::shared_proposal::SharedProposal;
 use model::NodeId;
 use model::stored::Outcome;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::vote::leader_id_std;
-use openraft::{ChangeMembers, EntryPayload, RaftTypeConfig, impls};
+use openraft::{EntryPayload, RaftTypeConfig, impls};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type LeaderId = LeaderId;
     type Vote = Vote;
     type Membership = Membership;
-    type MembershipEdit = ChangeMembers<NodeId, ()>;
+    type MembershipEdit = JointEdit;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = R;

@@ -318,20 +318,17 @@ fn forecast_matches_outcome_in_all_seeds() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn forecast_names_an_owner_or_a_successor_that_may_not_reach_the_next_leader() {
-    for seed in [8_500_103, 8_500_359, 8_600_151, 8_600_183] {
+    for seed in [287, 799, 847, 983] {
         let results = run(seed, World::make_permanent_change, |_, _| {});
         assert!(results.contains(&Ok("conditional")) && results.iter().all(Result::is_ok), "{results:?}");
     }
 }
 
-/// In the first seed, the election is shorter than a lease. In the second, the groups are unprotected by design. In the
-/// third, the lease expires during the round trip of a heartbeat, in maintenance mode.
+/// Each seed must produce the named kind of outcome. After a change of the timing, choose seeds that do.
 #[test]
 #[ignore = "cargo xtask test"]
 fn election_that_outlasts_the_rest_of_the_lease_and_loss_of_a_down_voter_are_no_violations() {
-    for (seed, kind) in
-        [(10_601_001, "slow election"), (10_601_030, "omitted"), (11_100_041, "slow election")]
-    {
+    for (seed, kind) in [(115, "slow election"), (108, "omitted"), (371, "slow election")] {
         let results = run(seed, World::make_permanent_change, |_, _| {});
         assert!(results.contains(&Ok(kind)) && results.iter().all(Result::is_ok), "{results:?}");
     }
