@@ -211,6 +211,40 @@ fn leadership_is_transferred_only_to_another_responsive_voter() {
 }
 
 #[test]
+fn leader_does_not_campaign_against_a_successor_with_a_slow_disk() {
+    run_situation(|simulation| async move {
+        let old = leader(&simulation).unwrap();
+        let RaftStatus { node, term, voters, .. } = old.raft_status();
+        let to = *voters.iter().find(|voter| **voter != node).unwrap();
+        sleep(lease()).await;
+        simulation.lock().machines[&to].disk_micros.store(350_000, Ordering::Relaxed);
+        old.transfer_leadership(to).await.unwrap();
+        for _ in 0..20 {
+            sleep(lease() / 10).await;
+            let status = old.raft_status();
+            assert!(status.term != term + 1 || status.role == Role::Follower, "{status:?}");
+        }
+    });
+}
+
+/// A change of profile restarts all engines, and the leases allow little more than one election timeout for that.
+#[test]
+fn leader_is_elected_again_within_an_election_timeout_after_all_engines_restart() {
+    run_situation(|simulation| async move {
+        sleep(lease()).await;
+        for (node, process) in simulation.processes() {
+            process.engine.shutdown().await;
+            simulation.remove_process(node);
+        }
+        for node in crate::nemesis::down_nodes(&simulation) {
+            simulation.start(node).await;
+        }
+        sleep(lease() + lease() / 10).await;
+        assert!(leader(&simulation).is_some());
+    });
+}
+
+#[test]
 fn removed_leader_steps_down_and_does_not_disrupt_cluster() {
     run_situation(|simulation| async move {
         let old = leader(&simulation).unwrap();

@@ -45,6 +45,8 @@ pub(super) struct Shared<R: AsyncRuntime> {
     pub(super) raft: Raft<R>,
     /// Set when openraft's core task has exited. A core that panics does not report the exit in its metrics.
     ended: Arc<AtomicBool>,
+    /// Set by [`Engine::shutdown`]. openraft reports the exit of its state machine task like a shutdown.
+    is_shutdown_requested: AtomicBool,
     disk: Arc<Disk>,
     states: WatchReceiverOf<Types<R>, AppliedState>,
     pub(super) base: InstantOf<Types<R>>,
@@ -171,8 +173,19 @@ impl<R: AsyncRuntime> Engine<R> {
                 let ended = Arc::new(AtomicBool::new(false));
                 let _exit_watcher = R::spawn(watch_core_exit::<R>(raft.server_metrics(), Arc::clone(&ended)));
                 let base = <InstantOf<Types<R>> as Instant>::now();
-                let shared =
-                    Shared { node, settings, raft, ended, disk, states, base, peers, fetched, executor };
+                let shared = Shared {
+                    node,
+                    settings,
+                    raft,
+                    ended,
+                    is_shutdown_requested: AtomicBool::new(false),
+                    disk,
+                    states,
+                    base,
+                    peers,
+                    fetched,
+                    executor,
+                };
                 let engine = Self(Arc::new(shared));
                 engine.allow_elections(elects);
                 Ok(engine)
@@ -430,8 +443,8 @@ impl<R: AsyncRuntime> Engine<R> {
         Ok(())
     }
 
-    /// Steps down if the transfer in `term` is still pending. openraft would keep the role, without sending heartbeats or
-    /// accepting writes, until this node wins a pre-vote.
+    /// Steps down if the transfer in `term` is still pending. Until then, this node neither sends heartbeats nor
+    /// campaigns, although it may be the only one that can be elected.
     ///
     /// Only a higher vote ends a term, so this node casts the one that `to` should have requested. That elects nobody: a
     /// vote counts only as the response to a real request, whose log is compared again.
@@ -447,6 +460,7 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Shuts down gracefully, writes the queued jobs and closes the file. The file lock is free when this returns.
     pub async fn shutdown(&self) {
+        self.0.is_shutdown_requested.store(true, Ordering::Relaxed);
         // This joins the core task. The result is ignored, because `raft_status` already reports a panic.
         let _ = self.0.raft.shutdown().await;
         self.0.disk.close().await;
@@ -471,7 +485,12 @@ impl<R: AsyncRuntime> Engine<R> {
         // Prefer the disk's error, which preserves the I/O error kind. openraft keeps only the message.
         match (self.0.disk.failure(), fatal) {
             (Some(failure), _) => EngineStopReason::Storage(failure),
-            (None, Fatal::Stopped) => EngineStopReason::Shutdown,
+            (None, Fatal::Stopped) if self.0.is_shutdown_requested.load(Ordering::Relaxed) => {
+                EngineStopReason::Shutdown
+            }
+            (None, Fatal::Stopped) => {
+                EngineStopReason::Internal("the task that applies changes stopped".to_owned())
+            }
             (None, Fatal::StorageError(error)) => {
                 EngineStopReason::Storage(DiskError::other("using the database", error.to_string()))
             }

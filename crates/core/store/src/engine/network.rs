@@ -322,7 +322,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Link<R> {
             return Err(RPCError::Unreachable(Unreachable::from_string(ELECTIONS_DEFERRED_REASON)));
         }
         self.ensure_may_campaign()?;
-        if !self.quorum.campaigns.admit_own_pre_vote(request.last_log_id) {
+        // A leader campaigns one election timeout after it began a transfer, which is too early for a successor with a
+        // slow disk. It waits until `Engine::abandon_transfer` has ended its term.
+        if self.quorum.has_leader_role() || !self.quorum.campaigns.admit_own_pre_vote(request.last_log_id) {
             return Err(RPCError::Unreachable(Unreachable::from_string(CAMPAIGN_IN_PROGRESS_REASON)));
         }
         if let Some(place) = self.places.storage_location(self.target) {

@@ -127,6 +127,11 @@ impl<R: AsyncRuntime> QuorumTracker<R> {
         contact.as_ref().is_some_and(|contact| contact.at.elapsed() < self.lease * 2)
     }
 
+    /// Returns whether this node has the role of the leader, with or without a quorum.
+    pub(crate) fn has_leader_role(&self) -> bool {
+        self.metrics.get().is_some_and(|metrics| metrics.borrow_watched().state == ServerState::Leader)
+    }
+
     /// Returns, on the leader, the time since the latest request that a majority has acknowledged was sent.
     pub(crate) fn age_as_leader(&self) -> Option<Duration> {
         let metrics = self.metrics.get()?.borrow_watched();

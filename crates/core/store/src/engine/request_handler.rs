@@ -161,7 +161,10 @@ impl<R: AsyncRuntime> Engine<R> {
             return Ok(PeerReply::Stopped(ELECTIONS_DEFERRED_REASON.to_owned()));
         }
         // A pre-vote changes no state, so a granted one can still be refused here.
-        let response = self.0.raft.pre_vote(request.to_request(None)).await?;
+        let mut response = self.0.raft.pre_vote(request.to_request(None)).await?;
+        // openraft applies the leader lease even to the pre-vote of that leader, and renews it when the engine starts.
+        // The election after a change of profile, which restarts all engines, could then outlast the nodes' leases.
+        response.vote_granted |= request.succeeds_itself(&response.vote, response.last_log_id);
         if response.vote_granted && is_deferred {
             return Ok(PeerReply::Stopped(UNREACHABLE_CANDIDATE_REASON.to_owned()));
         }

@@ -24,6 +24,14 @@ impl Candidacy {
         let leadership_transfer_from = own_vote.filter(|own| leadership_transfer && precedes(own));
         VoteRequest { vote, last_log_id, leadership_transfer_from }
     }
+
+    /// Returns whether the candidate is the leader of a voter with this vote and log, and can be elected by it again.
+    pub(crate) fn succeeds_itself(&self, own_vote: &Vote, own_last_entry: Option<LogId>) -> bool {
+        let (leader, candidate) = (own_vote.leader_id, self.vote.leader_id);
+        leader.voted_for == candidate.voted_for
+            && leader.term < candidate.term
+            && own_last_entry <= self.last_log_id
+    }
 }
 
 impl<R: AsyncRuntime> From<VoteRequest<Types<R>>> for Candidacy {
@@ -93,6 +101,17 @@ mod tests {
         };
         assert_eq!(authority(true, 3), Some(Vote::new_committed(3, NodeId(1))));
         assert_eq!([authority(false, 3), authority(true, 2), authority(true, 4)], [None; 3]);
+    }
+
+    #[test]
+    fn only_the_own_leader_with_a_later_term_and_a_complete_log_succeeds_itself() {
+        let succeeds = |node, term, index| {
+            let (vote, last_log_id) = (Vote::new(term, NodeId(node)), Some(id(index)));
+            let candidacy = Candidacy { vote, last_log_id, leadership_transfer: false };
+            candidacy.succeeds_itself(&Vote::new_committed(3, NodeId(1)), Some(id(9)))
+        };
+        assert!(succeeds(1, 4, 9));
+        assert_eq!([succeeds(2, 4, 9), succeeds(1, 3, 9), succeeds(1, 4, 8)], [false; 3]);
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Forming, writing to and restarting a single-node cluster.
 
 use super::support::{
-    NODE, NoPeers, RecordedNotices, TEST_TIMEOUT, form_cluster, proposal, settings, start, token, write,
+    NODE, NoPeers, RecordedNotices, TEST_TIMEOUT, form, form_cluster, proposal, settings, start, token, write,
 };
 use crate::engine::{
-    BoxFuture, DedicatedThread, DiskExecutor, Engine, IfMissing, OpenError, ProposeError, Role, Tokio,
-    open_file,
+    BoxFuture, DedicatedThread, DiskExecutor, Engine, EngineStopReason, IfMissing, NoticeSink, OpenError,
+    ProposeError, Role, Tokio, open_file,
 };
 use futures::future::join_all;
 use model::stored::{Command, Outcome, Rejection};
@@ -14,6 +14,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use tempfile::TempDir;
 
 struct Fixture {
@@ -181,7 +182,37 @@ async fn uninitialized_and_stopped_engines_reject_writes() {
     assert_eq!(engine.raft_status().role, Role::Learner);
     engine.shutdown().await;
     let error = engine.propose(token(1), TEST_TIMEOUT).await.unwrap_err();
-    assert!(matches!(error, ProposeError::Stopped(_)), "{error}");
+    assert!(matches!(error, ProposeError::Stopped(EngineStopReason::Shutdown)), "{error}");
+}
+
+#[tokio::test]
+async fn panic_while_applying_is_reported_as_an_internal_error() {
+    struct PanickingSink;
+    impl NoticeSink for PanickingSink {
+        fn deliver(&self, _: Revision, _: model::Timestamp, _: Vec<events::Draft>) {
+            panic!("a bug in the state machine");
+        }
+
+        fn wait_until_durable(&self) -> BoxFuture<()> {
+            Box::pin(async {})
+        }
+    }
+    let fixture = new_fixture();
+    let store = open_file(&fixture.path, NODE, IfMissing::Create).unwrap();
+    let (disk, sink) = (Arc::new(DedicatedThread), Arc::new(PanickingSink));
+    let engine = Engine::<Tokio>::start(settings(), store, disk, Arc::new(NoPeers), sink).await.unwrap();
+    engine.initialize().await.unwrap();
+    let stop_reason = async {
+        loop {
+            let _ = engine.propose(form(), Duration::from_millis(100)).await;
+            match engine.raft_status().stopped {
+                Some(reason) => return reason,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    let reason = tokio::time::timeout(TEST_TIMEOUT, stop_reason).await.unwrap();
+    assert!(matches!(reason, EngineStopReason::Internal(_)), "{reason}");
 }
 
 #[tokio::test]

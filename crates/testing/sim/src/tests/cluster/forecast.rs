@@ -328,7 +328,7 @@ fn forecast_names_an_owner_or_a_successor_that_may_not_reach_the_next_leader() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn election_that_outlasts_the_rest_of_the_lease_and_loss_of_a_down_voter_are_no_violations() {
-    for (seed, kind) in [(115, "slow election"), (108, "omitted"), (371, "slow election")] {
+    for (seed, kind) in [(115, "slow election"), (120, "omitted"), (371, "slow election")] {
         let results = run(seed, World::make_permanent_change, |_, _| {});
         assert!(results.contains(&Ok(kind)) && results.iter().all(Result::is_ok), "{results:?}");
     }
