@@ -1,6 +1,6 @@
 //! Parse errors. Any text that they quote from the document is truncated and free of control characters.
 
-use std::fmt::Display;
+use std::error::Error;
 
 /// The reason why a document was rejected, and the position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,10 +53,14 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
-    /// Wraps an error of the tokenizer, which may quote the document.
-    pub(crate) fn syntax(error: impl Display) -> Self {
+    /// Wraps an error of the tokenizer, which may quote the document. Only its innermost cause describes the problem.
+    pub(crate) fn syntax(error: impl Error) -> Self {
+        let mut cause: &dyn Error = &error;
+        while let Some(source) = cause.source() {
+            cause = source;
+        }
         Self::Syntax(
-            error.to_string().chars().take(200).map(|c| if c.is_control() { ' ' } else { c }).collect(),
+            cause.to_string().chars().take(200).map(|c| if c.is_control() { ' ' } else { c }).collect(),
         )
     }
 }

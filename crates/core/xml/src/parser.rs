@@ -73,7 +73,7 @@ impl<'a> Parser<'a> {
                 Event::End(_) => self.close_element(),
                 Event::Eof => return Ok(()),
                 Event::Text(text) if self.mode == Mode::MarkupOnly && text.contains("/>") => {
-                    return Err(ErrorKind::syntax("`/>` has no matching `<`"));
+                    return Err(ErrorKind::Syntax("`/>` has no matching `<`".to_owned()));
                 }
                 _ if self.mode == Mode::MarkupOnly => {}
                 Event::Text(text) => self.append_text(&text.xml10_content())?,

@@ -39,6 +39,7 @@ fn invalid_documents_are_rejected_with_short_message() {
         ("<l a='1' a='2'/>", "duplicate attribute"),
         ("<l>&#0;</l>", "at byte 7"),
         ("<l>\n<m></l></m>", "line 2, at byte 11"),
+        ("<l></m>", "`</m>`"),
         (&format!("<l></{}>", "\u{7}".repeat(1000)), "line 1"),
         ("<l>", "ends inside <l>"),
         ("<l/><l/>", "more than one root"),

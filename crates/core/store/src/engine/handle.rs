@@ -43,10 +43,7 @@ pub(super) struct Shared<R: AsyncRuntime> {
     pub(super) node: NodeId,
     pub(super) settings: EngineSettings,
     pub(super) raft: Raft<R>,
-    /// Set when openraft's core task has exited. A core that panics does not report the exit in its metrics.
-    ended: Arc<AtomicBool>,
-    /// Set by [`Engine::shutdown`]. openraft reports the exit of its state machine task like a shutdown.
-    is_shutdown_requested: AtomicBool,
+    exit: Arc<CoreExit>,
     disk: Arc<Disk>,
     states: WatchReceiverOf<Types<R>, AppliedState>,
     pub(super) base: InstantOf<Types<R>>,
@@ -170,22 +167,10 @@ impl<R: AsyncRuntime> Engine<R> {
         match Raft::<R>::new(node, Arc::new(config), peers.clone(), logs, machine).await {
             Ok(raft) => {
                 peers.quorum.attach_metrics(raft.metrics());
-                let ended = Arc::new(AtomicBool::new(false));
-                let _exit_watcher = R::spawn(watch_core_exit::<R>(raft.server_metrics(), Arc::clone(&ended)));
+                let exit = CoreExit::watch::<R>(raft.server_metrics());
                 let base = <InstantOf<Types<R>> as Instant>::now();
-                let shared = Shared {
-                    node,
-                    settings,
-                    raft,
-                    ended,
-                    is_shutdown_requested: AtomicBool::new(false),
-                    disk,
-                    states,
-                    base,
-                    peers,
-                    fetched,
-                    executor,
-                };
+                let shared =
+                    Shared { node, settings, raft, exit, disk, states, base, peers, fetched, executor };
                 let engine = Self(Arc::new(shared));
                 engine.allow_elections(elects);
                 Ok(engine)
@@ -263,7 +248,7 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Returns whether openraft's core is running. The metrics alone are not sufficient: a core that panics leaves its
     /// last metrics unchanged, and they would show it as the leader indefinitely.
     pub(super) fn is_core_running(&self, metrics: &RaftMetrics<Types<R>>) -> bool {
-        metrics.running_state.is_ok() && !self.0.ended.load(Ordering::Relaxed)
+        metrics.running_state.is_ok() && !self.0.exit.has_happened.load(Ordering::Relaxed)
     }
 
     pub(super) async fn trigger_heartbeat(&self) {
@@ -310,7 +295,7 @@ impl<R: AsyncRuntime> Engine<R> {
         // Clone the metrics instead of holding the borrow, because `quorum` borrows them too.
         let metrics = self.with_metrics(RaftMetrics::clone);
         let node = self.0.node;
-        let panicked = self.0.ended.load(Ordering::Relaxed).then_some(&Fatal::Panicked);
+        let panicked = self.0.exit.has_happened.load(Ordering::Relaxed).then_some(&Fatal::Panicked);
         let stopped = metrics.running_state.as_ref().err().or(panicked).map(|fatal| self.stop_reason(fatal));
         let stopped = self.0.peers.logs.has_diverged().then_some(EngineStopReason::Diverged).or(stopped);
         let role = match metrics.state {
@@ -460,7 +445,7 @@ impl<R: AsyncRuntime> Engine<R> {
 
     /// Shuts down gracefully, writes the queued jobs and closes the file. The file lock is free when this returns.
     pub async fn shutdown(&self) {
-        self.0.is_shutdown_requested.store(true, Ordering::Relaxed);
+        self.0.exit.is_requested.store(true, Ordering::Relaxed);
         // This joins the core task. The result is ignored, because `raft_status` already reports a panic.
         let _ = self.0.raft.shutdown().await;
         self.0.disk.close().await;
@@ -485,7 +470,7 @@ impl<R: AsyncRuntime> Engine<R> {
         // Prefer the disk's error, which preserves the I/O error kind. openraft keeps only the message.
         match (self.0.disk.failure(), fatal) {
             (Some(failure), _) => EngineStopReason::Storage(failure),
-            (None, Fatal::Stopped) if self.0.is_shutdown_requested.load(Ordering::Relaxed) => {
+            (None, Fatal::Stopped) if self.0.exit.is_requested.load(Ordering::Relaxed) => {
                 EngineStopReason::Shutdown
             }
             (None, Fatal::Stopped) => {
@@ -516,10 +501,26 @@ async fn restore_lost_vote(
     Ok(latest)
 }
 
-/// Sets `ended` when openraft's core drops the metrics sender, which it does on exit and on a panic.
-async fn watch_core_exit<R: AsyncRuntime>(mut metrics: ServerMetrics<R>, ended: Arc<AtomicBool>) {
-    while metrics.changed().await.is_ok() {}
-    ended.store(true, Ordering::Relaxed);
+/// What openraft's metrics do not report about the exit of its core task.
+#[derive(Default)]
+struct CoreExit {
+    /// Set by [`Engine::shutdown`]. openraft reports the exit of its state machine task like a shutdown.
+    is_requested: AtomicBool,
+    /// Set when the core has exited. A core that panics leaves its metrics unchanged.
+    has_happened: AtomicBool,
+}
+
+impl CoreExit {
+    /// Watches for the core to drop the sender of `metrics`, which it does on exit and on a panic.
+    fn watch<R: AsyncRuntime>(mut metrics: ServerMetrics<R>) -> Arc<Self> {
+        let exit = Arc::new(Self::default());
+        let watched = Arc::clone(&exit);
+        let _watcher = R::spawn(async move {
+            while metrics.changed().await.is_ok() {}
+            watched.has_happened.store(true, Ordering::Relaxed);
+        });
+        exit
+    }
 }
 
 /// Watches the applied state. Only the latest state is delivered; intermediate states are skipped.

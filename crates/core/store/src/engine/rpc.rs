@@ -81,6 +81,9 @@ impl AppendReply {
 }
 
 #[cfg(test)]
+crate::golden::formats!("rpc": Candidacy, AppendReply);
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::engine::Tokio;
