@@ -124,7 +124,7 @@ async fn run_for_output(node: &LocalMember, job: &Job, timeout: Duration) -> Res
             program: job.program.clone(),
             termination,
             timeout,
-            output: node.secret_mask().apply(&finished.output),
+            output: node.secret_mask().apply(&finished.errors),
         }),
     }
 }

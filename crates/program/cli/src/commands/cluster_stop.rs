@@ -101,14 +101,19 @@ async fn report_exceptions(
     Err(error.next(format!("steadfast explain {}", first.name)))
 }
 
-/// The groups, with current reasons for those that are offline. The leader's plan may still precede the request.
+/// The groups, with current reasons for those that run nowhere. The leader's plan may still precede the request, and a
+/// new leader has none yet, so that it reports these groups as pending.
 async fn read_groups(client: &Client) -> Result<Vec<GroupStatus>, CliError> {
     let mut groups = client.groups().await?;
     let inputs = client.plan_inputs(&PlanInputsQuery::default()).await?;
     let reports = planner::plan(&inputs.spec, &inputs.view).report.groups;
     let mut reasons: BTreeMap<_, _> =
         reports.into_iter().map(|it| (it.group.to_string(), it.reason)).collect();
-    for group in groups.iter_mut().filter(|group| group.state == GroupState::Offline) {
+    let runs_nowhere = |group: &GroupStatus| match group.state {
+        GroupState::Pending => group.owners.is_empty(),
+        state => state == GroupState::Offline,
+    };
+    for group in groups.iter_mut().filter(|group| runs_nowhere(group)) {
         if let Some(reason) = reasons.remove(&group.name) {
             group.reason = reason;
         }

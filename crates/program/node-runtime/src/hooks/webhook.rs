@@ -31,20 +31,22 @@ pub(super) async fn post_json(
         job = job.with_proxy_variables();
     }
     job.input = Some(curl_options(spec, secrets, body)?.into_bytes());
-    match run_for_output(node, &job, DELIVERY_TIMEOUT).await {
-        Ok(output) => check_response(&output),
-        Err(HookError::Failed { program, termination, timeout, output }) => {
-            // Without a response, curl prints the status 000 next to its error message.
-            let message =
-                output.lines().rev().find_map(|line| line.get(line.find("curl: ")?..)).unwrap_or_default();
-            Err(HookError::Failed { program, termination, timeout, output: message.to_owned() })
-        }
-        Err(error) => Err(error),
+    check_response(&run_for_output(node, &job, DELIVERY_TIMEOUT).await.map_err(keep_curl_message)?)
+}
+
+/// Reduces the output of a failed curl to its error message, which may be followed by lines of advice.
+fn keep_curl_message(mut error: HookError) -> HookError {
+    if let HookError::Failed { output, .. } = &mut error {
+        *output = output.lines().rfind(|line| line.starts_with("curl: ")).unwrap_or_default().to_owned();
     }
+    error
 }
 
 fn curl_job() -> process::Job {
-    build_job(&CURL_COMMAND.split(' ').map(str::to_owned).collect::<Vec<_>>())
+    let mut job = build_job(&CURL_COMMAND.split(' ').map(str::to_owned).collect::<Vec<_>>());
+    // curl writes its error message one byte at a time, so the response could otherwise appear in the middle of it.
+    job.separate_stderr = true;
+    job
 }
 
 /// `output` has the headers of the response, and the status in its last line.

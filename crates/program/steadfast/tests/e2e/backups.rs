@@ -121,7 +121,7 @@ fn cluster_start_does_not_override_the_wait_for_old_nodes() {
     n1.apply(FILE).ok();
     n1.ok("cluster stop");
     restore_on(n2, &n1.ok("backup -"));
-    assert!(n2.run("cluster start").exited(1).stderr.contains("confirm-down"));
+    n2.run("cluster start").refused(&["confirm-down"]);
     assert_waits_for(n2, &["n1"]);
 }
 

@@ -97,6 +97,8 @@ fn history_survives_loss_of_quorum_and_of_all_nodes() {
         let newest = history_of_web(n3)?.incidents.into_iter().next()?;
         (newest.end.is_none() && newest.cause == IncidentCause::NoQuorum).then_some(())
     });
+    // A loss of quorum that ends before the nodes count as down is recorded like an election.
+    eventually("n3 to count both nodes as down", || n3.events_with_id(events::NodeDown::ENTRY.id).len() >= 2);
     boot(n1);
     boot(n2);
     let no_quorum = wait_for_incident(n1, IncidentCause::NoQuorum);
