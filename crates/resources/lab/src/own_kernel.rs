@@ -97,10 +97,10 @@ impl Host {
     }
 }
 
-/// Returns the path of `lab-agent`, which is built next to the programs, one level above the tests.
+/// Returns the path of `lab-agent`, which is built next to the programs, in a directory above the tests.
 pub(crate) fn agent_program() -> PathBuf {
     let this_program = env::current_exe().unwrap_or_default();
-    let mut candidates = this_program.ancestors().skip(1).take(2).map(|dir| dir.join("lab-agent"));
+    let mut candidates = this_program.ancestors().skip(1).map(|dir| dir.join("lab-agent"));
     candidates.find(|path| path.is_file()).unwrap_or_default()
 }
 
@@ -277,4 +277,13 @@ fn select_legacy_iptables() -> std::io::Result<()> {
     }
     fs::create_dir_all("/etc/containers/containers.conf.d")?;
     fs::write("/etc/containers/containers.conf.d/lab.conf", "[network]\nfirewall_driver = \"iptables\"\n")
+}
+
+#[cfg(test)]
+mod tests {
+    /// Otherwise all tests with their own kernel would be skipped.
+    #[test]
+    fn agent_is_found_from_a_test_program() {
+        assert!(super::agent_program().is_file(), "lab-agent is not built; run `cargo xtask test`");
+    }
 }
