@@ -501,7 +501,7 @@ async fn restore_lost_vote(
     Ok(latest)
 }
 
-/// What openraft's metrics do not report about the exit of its core task.
+/// The facts about the exit of openraft's core task that its metrics do not report.
 #[derive(Default)]
 struct CoreExit {
     /// Set by [`Engine::shutdown`]. openraft reports the exit of its state machine task like a shutdown.
