@@ -34,32 +34,32 @@ fn assert_detected(mutation: Mutation, scenario: usize, oracles: &[&str], known_
 #[test]
 #[ignore = "cargo xtask test"]
 fn skipped_sync_is_detected() {
-    assert_detected(Mutation::SyncSkipped, POWER, LOST_WRITE_ORACLES, 21);
+    assert_detected(Mutation::SyncSkipped, POWER, LOST_WRITE_ORACLES, 6);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn acknowledgement_before_flush_is_detected() {
-    assert_detected(Mutation::AcknowledgeBeforeFlush, DISKS, LOST_WRITE_ORACLES, 37);
+    assert_detected(Mutation::AcknowledgeBeforeFlush, DISKS, LOST_WRITE_ORACLES, 30);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn missing_write_back_after_failed_sync_is_detected() {
-    assert_detected(Mutation::WriteBackSkipped, DISKS, &["no alarm"], 4);
+    assert_detected(Mutation::WriteBackSkipped, DISKS, &["no alarm"], 24);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn vote_lost_at_restart_is_detected() {
-    assert_detected(Mutation::VoteForgotten, ELECTIONS, &["one leader"], 72);
+    assert_detected(Mutation::VoteForgotten, ELECTIONS, &["one leader"], 95);
 }
 
 #[test]
 #[ignore = "cargo xtask test"]
 fn quorum_timestamped_at_response_arrival_is_detected() {
     assert_detected(Mutation::MarkAtArrival, LEASES, &["lease quorum"], 0);
-    assert_detected(Mutation::MarkAtArrival, LEASES, &["waits outlast leases"], 3);
+    assert_detected(Mutation::MarkAtArrival, LEASES, &["waits outlast leases"], 4);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn voter_that_does_not_record_responses_is_detected() {
 #[ignore = "cargo xtask test"]
 fn vote_storage_without_conditional_writes_is_detected() {
     // An overwritten vote keeps a replaced leader in office, or elects two in one term. The latter is much rarer.
-    assert_detected(Mutation::StorageIgnoresVersion, VOTE_STORAGE, SPLIT_BRAIN_ORACLES, 37);
+    assert_detected(Mutation::StorageIgnoresVersion, VOTE_STORAGE, SPLIT_BRAIN_ORACLES, 451);
 }
 
 #[test]
@@ -89,7 +89,7 @@ const SPLIT_BRAIN_ORACLES: &[&str] =
 #[test]
 #[ignore = "cargo xtask test"]
 fn unconfirmed_fence_is_detected() {
-    assert_detected(Mutation::UnconfirmedFenceCounts, FENCE, SPLIT_BRAIN_ORACLES, 29);
+    assert_detected(Mutation::UnconfirmedFenceCounts, FENCE, SPLIT_BRAIN_ORACLES, 363);
 }
 
 #[test]
@@ -101,5 +101,5 @@ fn fence_by_unrecorded_incarnation_is_detected() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn fence_that_counts_after_peer_returns_is_detected() {
-    assert_detected(Mutation::FenceOutlastsContact, FENCE, SPLIT_BRAIN_ORACLES, 39);
+    assert_detected(Mutation::FenceOutlastsContact, FENCE, SPLIT_BRAIN_ORACLES, 6);
 }

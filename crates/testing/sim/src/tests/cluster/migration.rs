@@ -179,7 +179,7 @@ fn early_release_by_migration_target_is_detected() {
     let is_detected =
         |seed| run(seed, Guest::TargetReleasesEarly).violations.iter().any(|found| found.starts_with("S1"));
     // The seed that detected it most recently is tried first.
-    let seed = std::iter::once(44).chain(0..400).find(|seed| is_detected(*seed));
+    let seed = std::iter::once(26).chain(0..400).find(|seed| is_detected(*seed));
     println!("detected in seed {}", seed.expect("a seed detects the early release"));
 }
 
