@@ -186,6 +186,10 @@ impl Run<'_> {
 
     /// Kills the service each time that it has come back. The alarm must stay while the service runs.
     pub(super) fn crash_repeatedly(&mut self) -> Result<(), Error> {
+        // This clears the failures of earlier steps, which would lengthen the backoff beyond the deadline of this one.
+        self.report(self.administer(&format!("group online {}", self.leading_group_name())));
+        self.last_action = self.timeline.now();
+        self.await_recovery()?;
         self.episode.service_stopped = true;
         self.episode.first_resource_failure.get_or_insert(self.timeline.now());
         for _ in 0..CRASHES {
