@@ -315,45 +315,4 @@ fn wall_clock_was_stepped(earlier: Clock, now: Clock) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use model::Timestamp;
-
-    #[test]
-    fn reports_of_an_earlier_term_are_discarded() {
-        let (node, incarnation, revision) = (NodeId(2), Incarnation([1; 8]), Revision(1));
-        let report = |number, since| Report {
-            node,
-            incarnation,
-            number,
-            since,
-            revision,
-            leaving: false,
-            groups: BTreeMap::new(),
-        };
-        let mut inbox = Inbox::default();
-        inbox.enter_term(3);
-        inbox.receive(report(4, 0));
-        inbox.enter_term(3);
-        assert!(inbox.reports.latest(node).is_some());
-        let version = inbox.version;
-        inbox.enter_term(5);
-        assert!(inbox.reports.latest(node).is_none() && inbox.version > version);
-        assert_eq!(inbox.receive(report(5, 4)), ReportAck::SendAll);
-    }
-
-    #[test]
-    fn wall_clock_step_is_detected_and_normal_progress_is_not() {
-        let at = |boot_ms, wall_ms| Clock {
-            boot: Moment::from_ms(boot_ms),
-            wall: Timestamp::from_unix_ms(wall_ms),
-        };
-        let day_ms = 86_400_000;
-        let was_set = |boot_ms, wall_ms| wall_clock_was_stepped(at(5_000, day_ms), at(boot_ms, wall_ms));
-        assert!(!was_set(6_000, day_ms + 1_000));
-        assert!(!was_set(6_000, day_ms + 1_090), "the clocks are not read at the same instant");
-        assert!(was_set(6_000, 1_000), "a day back");
-        assert!(was_set(6_000, 2 * day_ms), "a day ahead");
-        assert!(!was_set(3_605_000, day_ms + 3_600_000), "an hour without a plan");
-    }
-}
+mod tests;
