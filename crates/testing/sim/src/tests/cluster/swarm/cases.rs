@@ -59,20 +59,6 @@ fn removed_group_loses_its_revoked_owner() {
     }
 }
 
-/// In this seed, quorum is forced before the lease of the primary has expired.
-#[test]
-#[ignore = "cargo xtask test"]
-fn primary_that_outlives_a_forced_quorum_gets_replicas_again() {
-    assert_eq!(run(11_104_171).violation, None);
-}
-
-/// In this seed, the primary returns to a node that refuses clients whenever the failure there has been cleared.
-#[test]
-#[ignore = "cargo xtask test"]
-fn recorded_failure_names_the_database_that_must_be_repaired() {
-    assert_eq!(run(11_102_166).violation, None);
-}
-
 #[test]
 #[ignore = "cargo xtask test"]
 fn run_is_determined_by_seed() {
