@@ -71,6 +71,19 @@ fn replica_with_empty_wal_files_rejoins_without_a_clone() {
     });
 }
 
+/// Returns the primary and the replica, whose node is the leader. The loss of the primary then causes no election.
+///
+/// An election can outlast the replica's lease, and a replica that restarts no longer knows what it has received.
+fn start_with_replica_on_the_leader(shop: &Shop) -> (Node<'_>, Node<'_>) {
+    let (first, second) = shop.start_database("");
+    if shop.cluster.wait_for_leader_among(&[first, second]).name() == second.name() {
+        return (first, second);
+    }
+    first.ok(&format!("group move db --to {}", second.name()));
+    shop.wait_until_protected();
+    (second, first)
+}
+
 /// Commits a row that `replica` has received into a WAL file, overwrites that file, and powers the primary off.
 fn lose_primary_with_damaged_backlog(shop: &Shop, primary: Node<'_>, replica: Node<'_>) {
     shop.query_node(replica, "SELECT pg_wal_replay_pause()").unwrap();
@@ -91,7 +104,7 @@ fn lose_primary_with_damaged_backlog(shop: &Shop, primary: Node<'_>, replica: No
 #[ignore = "cargo xtask test --full"]
 fn replica_with_damaged_wal_waits_for_the_former_primary_or_for_consent() {
     for_each_version(test_name!(), |shop| {
-        let (primary, replica) = shop.start_database("");
+        let (primary, replica) = start_with_replica_on_the_leader(shop);
         lose_primary_with_damaged_backlog(shop, primary, replica);
         power_on(primary);
         shop.assert_no_row_is_lost();
