@@ -40,15 +40,32 @@ pub(crate) async fn start(job: Job) -> Result<ChildProcess, SpawnError> {
     let (sender, receiver) = oneshot::channel();
     let program = job.program.clone();
     tokio::task::spawn_blocking(move || {
-        let started = job.spawn();
+        let started = job.spawn().map(|child| UnclaimedChild(Some(child)));
         state.mark_finished();
-        if let Err(Ok(started)) = sender.send(started) {
-            started.kill_tree();
-        }
+        drop(sender.send(started));
     });
     let shutdown_error =
         || SpawnError::Run { program, source: std::io::Error::other("the runtime is shutting down") };
-    receiver.await.unwrap_or_else(|_| Err(shutdown_error()))
+    receiver.await.unwrap_or_else(|_| Err(shutdown_error())).map(UnclaimedChild::claim)
+}
+
+/// A program that the caller has not received yet. Dropping it kills the program.
+///
+/// A successful `send` does not show that the caller receives it: the future may be dropped before its next poll.
+struct UnclaimedChild(Option<ChildProcess>);
+
+impl UnclaimedChild {
+    fn claim(mut self) -> ChildProcess {
+        self.0.take().expect("only this method takes the child, and it consumes the value")
+    }
+}
+
+impl Drop for UnclaimedChild {
+    fn drop(&mut self) {
+        if let Some(child) = &self.0 {
+            child.kill_tree();
+        }
+    }
 }
 
 struct SpawnState {

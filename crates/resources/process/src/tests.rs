@@ -210,6 +210,27 @@ fn cancelled_run_kills_descendants_but_not_daemons() {
 }
 
 #[test]
+fn start_that_is_cancelled_after_its_spawn_has_returned_kills_the_program() {
+    let dir = tempfile::tempdir().unwrap();
+    let job = Job { working_dir: Some(dir.path().to_owned()), ..shell("echo $$ >leader; exec sleep 1000") };
+    // A single thread runs the blocking tasks in the order of their creation.
+    let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build();
+    runtime.unwrap().block_on(async {
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let delay = tokio::task::spawn_blocking(move || released.recv());
+        let mut starting = Box::pin(job.start());
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(starting.as_mut().poll(&mut context).is_pending());
+        release.send(()).unwrap();
+        delay.await.unwrap().unwrap();
+        tokio::task::spawn_blocking(|| ()).await.unwrap();
+        let pids = wait_for_pids(dir.path(), &["leader"]).await;
+        drop(starting);
+        wait_for_exit(pids[0]).await;
+    });
+}
+
+#[test]
 fn orphaned_run_is_killed_before_next_run() {
     let dir = tempfile::tempdir().unwrap();
     let record = dir.path().join("record");
