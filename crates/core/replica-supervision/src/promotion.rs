@@ -121,8 +121,7 @@ impl Promotion {
         received_end: Option<u64>,
     ) -> Decision<bool> {
         let status = require_fact(&facts.standby, Query::Standby)?;
-        let accepts_loss = has_consent(cx) || !cx.is_member();
-        if accepts_loss || Some(status.replayed) >= received_end {
+        if has_replayed_enough(cx, status.replayed, received_end) {
             return Ok(true);
         }
         let Stage::Replaying { checked_at } = self.stage else {
@@ -220,6 +219,12 @@ impl Promotion {
 /// Rule 7: before the first promotion, the leader has compared the data of all nodes.
 fn has_consent(cx: &Context<'_>) -> bool {
     cx.view.record.identity.is_none() || cx.view.record.consent == Some(cx.view.me)
+}
+
+/// Whether a standby may be promoted at the offset `replayed`. A loss is already accepted with consent, and outside the
+/// in-sync set.
+pub(crate) fn has_replayed_enough(cx: &Context<'_>, replayed: u64, received_end: Option<u64>) -> bool {
+    has_consent(cx) || !cx.is_member() || Some(replayed) >= received_end
 }
 
 /// Fails for data that only an administrator may promote.

@@ -135,6 +135,8 @@ pub struct Control {
 pub struct Database {
     pub control: Control,
     pub restore: Option<Restore>,
+    /// The [`crate::Supervisor::received_end`] that was saved with the data, unless a server has started since.
+    pub received_end: Option<u64>,
     /// The reason why it cannot become the group's first database yet.
     pub adoption_obstacle: Option<Outcome>,
 }

@@ -133,6 +133,12 @@ impl Supervisor {
         if is_unfit && self.state == State::Standby { Serving::No } else { self.service.to_announcement() }
     }
 
+    /// The offset that replay must reach before a promotion. A restarted server does not know it, so the driver saves it
+    /// with the data when the resource stops.
+    pub fn received_end(&self) -> Option<u64> {
+        self.data.received_end
+    }
+
     /// A report that has only this state and the facts about the data.
     pub fn create_report(&self, state: ReplicationState) -> ReplicationReport {
         let (identity, logical_slots) =
@@ -174,7 +180,10 @@ impl Supervisor {
         match &observation {
             Observation::Contents(Contents::Database) => {}
             Observation::Contents(_) => self.forget_data(),
-            Observation::Database(database) => self.data.identity = Some(database.control.identity.clone()),
+            Observation::Database(database) => {
+                self.data.identity = Some(database.control.identity.clone());
+                self.data.received_end = self.data.received_end.max(database.received_end);
+            }
             Observation::Control(control) => self.data.identity = Some(control.identity.clone()),
             Observation::Server(server) => self.record_server_state(cx, server),
             Observation::Startup(startup) => {
@@ -370,7 +379,8 @@ impl Supervisor {
         ) {
             self.launch.end = End::Unknown;
         }
-        if matches!(action, Action::Follow(Some(_)) | Action::Rewind { .. } | Action::BecomePrimary) {
+        // An attempt to follow a primary keeps the position, because that primary may be lost before it sends anything.
+        if matches!(action, Action::Rewind { .. } | Action::BecomePrimary) {
             self.data.received_end = None;
         }
     }

@@ -28,7 +28,10 @@ struct Instance {
     streamed: Option<u64>,
     /// The end of the last complete record that the server reports as received, if that is not the end of replay.
     unreplayed_end: Option<u64>,
+    saved_received_end: Option<u64>,
     replayed: u64,
+    /// Whether a standby records the end of its replay when it shuts down.
+    is_end_measurable: bool,
     replay_blocker: Option<ReplayBlocker>,
     markers: Markers,
     contents: Contents,
@@ -88,7 +91,9 @@ impl Instance {
             started_server: Some(ServerState::Standby),
             streamed: None,
             unreplayed_end: None,
+            saved_received_end: None,
             replayed: END.offset,
+            is_end_measurable: false,
             replay_blocker: None,
             markers: Markers::default(),
             contents: Contents::Database,
@@ -111,9 +116,12 @@ impl Instance {
             Query::LowLimits => Observation::LowLimits(Vec::new()),
             Query::OtherSettings { .. } => Observation::OtherSettings(false),
             Query::Contents => Observation::Contents(self.contents),
-            Query::Database { .. } => {
-                Observation::Database(Database { control: control(), restore: None, adoption_obstacle: None })
-            }
+            Query::Database { .. } => Observation::Database(Database {
+                control: control(),
+                restore: None,
+                received_end: self.saved_received_end,
+                adoption_obstacle: None,
+            }),
             Query::Control => Observation::Control(control()),
             Query::Markers => Observation::Markers(self.markers),
             Query::Server => Observation::Server(self.server.clone().or(refusing(None)).unwrap()),
@@ -150,7 +158,7 @@ impl Instance {
         self.actions.push((self.now.0.as_secs(), action.clone()));
         match action {
             Action::Start(options) => {
-                self.server = self.started_server.clone();
+                (self.server, self.saved_received_end) = (self.started_server.clone(), None);
                 self.activity = if options.bypasses_archive { Activity::Sleeping } else { self.activity };
             }
             Action::Stop(_) => self.server = None,
@@ -161,7 +169,10 @@ impl Instance {
             }
             Action::MeasureEnd => {
                 self.server = None;
-                return Effect::Measured(Control { is_standby_shut_down: false, ..control() });
+                return Effect::Measured(Control {
+                    is_standby_shut_down: self.is_end_measurable,
+                    ..control()
+                });
             }
             Action::Request(change) => {
                 self.view.record.epoch += u64::from(matches!(change, ReplicaChange::Promote { .. }));
@@ -224,6 +235,12 @@ impl Instance {
     fn begin_promotion(&mut self) {
         (self.view.designated, self.view.record.primary, self.is_promoting) = (Some(ME), Some(ME), true);
         self.supervisor.begin_promotion(self.now);
+    }
+
+    /// Stops the resource, and starts it with a new supervisor. The new server does not know what was received.
+    fn restart_resource(&mut self) {
+        self.saved_received_end = self.supervisor.received_end().or(self.saved_received_end);
+        (self.supervisor, self.server, self.unreplayed_end) = (Supervisor::new(self.role, false), None, None);
     }
 
     /// The time of each start, and whether it has bypassed the archive.
@@ -503,6 +520,41 @@ fn replica_that_cannot_replay_its_log_is_not_promoted_even_after_a_restart() {
     );
     replica.begin_promotion();
     assert_eq!(replica.run(10), Err(Gap::DamagedLog.describe().to_owned()));
+}
+
+#[test]
+fn restarted_resource_is_promoted_only_if_it_replays_what_it_had_received() {
+    for server in [Some(ServerState::Standby), refusing(None)] {
+        for (received, is_promoted) in [(END.offset, true), (END.offset + 8, false)] {
+            let mut replica = Instance::new(Role::Replica);
+            (replica.unreplayed_end, replica.view.designated) = (Some(received), None);
+            (replica.started_server, replica.is_end_measurable) = (server.clone(), true);
+            for _ in 0..2 {
+                replica.run(1).unwrap();
+                replica.restart_resource();
+            }
+            replica.begin_promotion();
+            let expected = match is_promoted {
+                true => (Ok(()), Role::Primary),
+                false => (Err(Gap::DamagedLog.describe().to_owned()), Role::Replica),
+            };
+            assert_eq!((replica.run(10), replica.role), expected, "{server:?}");
+        }
+    }
+}
+
+#[test]
+fn received_end_outlasts_a_connection_attempt_and_is_replaced_by_the_next_stream() {
+    for (streamed_end, role) in [(None, Role::Replica), (Some(END.offset), Role::Primary)] {
+        let mut replica = replica_with_backlog();
+        replica.restart_resource();
+        replica.view.designated = Some(OTHER);
+        replica.run(2).unwrap();
+        assert!(replica.has_performed(&Action::Follow(Some(Upstream("n2".to_owned())))));
+        replica.unreplayed_end = streamed_end;
+        replica.begin_promotion();
+        assert_eq!((replica.run(10).is_ok(), replica.role), (role == Role::Primary, role));
+    }
 }
 
 #[test]

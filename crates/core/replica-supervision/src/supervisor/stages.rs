@@ -7,7 +7,7 @@ use crate::context::{Context, OutsideSource};
 use crate::data::{Data, Replacement, replace_data};
 use crate::decision::{Decision, Need, fail_resource, report_problem, require_fact, take_action};
 use crate::launch::start_restore;
-use crate::promotion::{self, check_consent};
+use crate::promotion::{self, check_consent, has_replayed_enough};
 use crate::query::{Contents, Duty, Facts, Process, Query, ServerState};
 use crate::standby::Link;
 use crate::state::State;
@@ -162,6 +162,9 @@ impl Supervisor {
                             &mut self.launch,
                         )?;
                         let Some(end) = recovery.measure_end(&self.launch)? else { return Ok(()) };
+                        if !has_replayed_enough(cx, end.offset, self.data.received_end) {
+                            return take_action(Action::MarkDamagedLog);
+                        }
                         end
                     }
                     (ServerState::Unresponsive, _) => return Ok(()),

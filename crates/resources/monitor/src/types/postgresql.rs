@@ -11,6 +11,7 @@
 //! * `config`, `access`, `certificate`, `generated`: the generated files. `minimums`: settings that are too low.
 //! * `server`, `children`, `connection`: the server's processes, and queries to it. `start`, `shutdown`, `role_file`.
 //! * `standby`, `replay`, `promotion`, `primary`, `commits`: the roles. `source`: a primary outside the cluster.
+//!   `received_end`: how far a stopped standby must replay.
 //! * `clone`, `repair`, `copy`, `remote`: copies of the primary's data. `restore`: a restored backup.
 //! * `flush_watch`, `probe`: the observations beside the loop, of the disk and of new connections.
 //! * `upkeep`: the periodic maintenance. It consists of `roles`, `slots`, `logical_slots`, `physical_slots`, `tls`,
@@ -47,6 +48,7 @@ mod preflight;
 mod primary;
 mod probe;
 mod promotion;
+mod received_end;
 mod remote;
 mod repair;
 mod replay;

@@ -59,6 +59,17 @@ pub(super) fn lose_primary_with_unreplicated_wal(shop: &Shop, primary: Node<'_>)
     shop.assert_no_row_is_lost();
 }
 
+/// Powers the primary off, and lets the replica's lease expire before the failover, as a slow election can.
+pub(super) fn lose_primary_and_restart_replica(primary: Node<'_>, replica: Node<'_>) {
+    let daemon = replica.daemon().pid().cast_signed();
+    // A frozen primary keeps the replica in the set, however slow this machine is.
+    primary.daemon().freeze().unwrap();
+    signal(daemon, Signal::STOP);
+    primary.power_off();
+    eventually("the replica's server to stop", || replica.sh("pgrep -x postgres || test $? = 1").is_empty());
+    signal(daemon, Signal::CONT);
+}
+
 fn assert_diverged_primary_is_rewound(shop: &Shop) {
     let (primary, replica) = shop.wait_until_protected();
     lose_primary_with_unreplicated_wal(shop, primary);

@@ -1,8 +1,8 @@
 //! Instances that start under adverse conditions: after a power cut, behind the cluster's back, or for an adoption.
 
-use super::failover::lose_primary_with_unreplicated_wal;
-use super::{DATA_DIR, for_each_version, kept_dirs, power_on, run_as_postgres};
-use crate::e2e::cluster::eventually;
+use super::failover::{lose_primary_and_restart_replica, lose_primary_with_unreplicated_wal};
+use super::{DATA_DIR, Shop, for_each_version, kept_dirs, power_on, run_as_postgres};
+use crate::e2e::cluster::{Node, eventually};
 
 /// Starts a server as a unit of the distribution would, and prints whether it is a standby.
 fn outside_start() -> String {
@@ -69,21 +69,37 @@ fn power_cut_during_the_restart_of_a_primary_allows_no_start_outside_the_cluster
     });
 }
 
+/// If `replica` restarts after this, it accepts no connections until it follows a primary.
+fn make_restartpoint_with_many_open_subtransactions(shop: &Shop, primary: Node<'_>, replica: Node<'_>) {
+    shop.open_session(
+        primary,
+        &format!("BEGIN{}", "; SAVEPOINT s; INSERT INTO paid DEFAULT VALUES".repeat(100)),
+    );
+    shop.query("CHECKPOINT").unwrap();
+    let checkpoint = |node| shop.query_node(node, "SELECT checkpoint_lsn FROM pg_control_checkpoint()");
+    eventually("a restartpoint", || {
+        shop.query_node(replica, "CHECKPOINT").is_some() && checkpoint(replica) == checkpoint(primary)
+    });
+    shop.assert_no_row_is_lost();
+}
+
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn restarted_replica_that_accepts_no_connections_is_promoted_with_intact_wal() {
+    for_each_version(test_name!(), |shop| {
+        let (primary, replica) = shop.start_database("");
+        make_restartpoint_with_many_open_subtransactions(shop, primary, replica);
+        lose_primary_and_restart_replica(primary, replica);
+        shop.assert_no_row_is_lost();
+    });
+}
+
 #[test]
 #[ignore = "cargo xtask test --full"]
 fn database_returns_after_a_checkpoint_with_many_open_subtransactions() {
     for_each_version(test_name!(), |shop| {
         let (primary, replica) = shop.start_database("");
-        shop.open_session(
-            primary,
-            &format!("BEGIN{}", "; SAVEPOINT s; INSERT INTO paid DEFAULT VALUES".repeat(100)),
-        );
-        shop.query("CHECKPOINT").unwrap();
-        let checkpoint = |node| shop.query_node(node, "SELECT checkpoint_lsn FROM pg_control_checkpoint()");
-        eventually("a restartpoint", || {
-            shop.query_node(replica, "CHECKPOINT").is_some() && checkpoint(replica) == checkpoint(primary)
-        });
-        shop.assert_no_row_is_lost();
+        make_restartpoint_with_many_open_subtransactions(shop, primary, replica);
         [replica, primary].into_iter().for_each(|node| node.power_off());
         [replica, primary].into_iter().for_each(power_on);
         shop.assert_no_row_is_lost();

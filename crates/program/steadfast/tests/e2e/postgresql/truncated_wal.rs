@@ -1,6 +1,7 @@
 //! Replicas with WAL files that are empty, too short or damaged. PostgreSQL reuses such files without a check, and ends a
 //! promotion at the first damaged record.
 
+use super::failover::lose_primary_and_restart_replica;
 use super::{DATA_DIR, Shop, for_each_version, kept_dirs, power_on, run_as_postgres};
 use crate::e2e::cluster::{Node, eventually};
 
@@ -71,21 +72,9 @@ fn replica_with_empty_wal_files_rejoins_without_a_clone() {
     });
 }
 
-/// Returns the primary and the replica, whose node is the leader. The loss of the primary then causes no election.
-///
-/// An election can outlast the replica's lease, and a replica that restarts no longer knows what it has received.
-fn start_with_replica_on_the_leader(shop: &Shop) -> (Node<'_>, Node<'_>) {
-    let (first, second) = shop.start_database("");
-    if shop.cluster.wait_for_leader_among(&[first, second]).name() == second.name() {
-        return (first, second);
-    }
-    first.ok(&format!("group move db --to {}", second.name()));
-    shop.wait_until_protected();
-    (second, first)
-}
-
-/// Commits a row that `replica` has received into a WAL file, overwrites that file, and powers the primary off.
-fn lose_primary_with_damaged_backlog(shop: &Shop, primary: Node<'_>, replica: Node<'_>) {
+/// Commits a row that `replica` has received into a WAL file, overwrites that file, and checks that the replica is not
+/// promoted after `lose_primary`.
+fn assert_damaged_backlog_prevents_failover(shop: &Shop, replica: Node<'_>, lose_primary: impl FnOnce()) {
     shop.query_node(replica, "SELECT pg_wal_replay_pause()").unwrap();
     // Replay may have read ahead within the current segment.
     commit_row_in_next_segment(shop);
@@ -94,7 +83,7 @@ fn lose_primary_with_damaged_backlog(shop: &Shop, primary: Node<'_>, replica: No
         replica,
         &format!("dd if=/dev/zero of={DATA_DIR}/pg_wal/{name} bs=8k count=1 conv=notrunc"),
     );
-    primary.power_off();
+    lose_primary();
     shop.wait_for_text(&format!("group promote db --on {} --accept-data-loss", replica.name()));
     shop.wait_for_text("cannot replay all WAL that it has received");
     assert!(!shop.insert_row());
@@ -104,14 +93,16 @@ fn lose_primary_with_damaged_backlog(shop: &Shop, primary: Node<'_>, replica: No
 #[ignore = "cargo xtask test --full"]
 fn replica_with_damaged_wal_waits_for_the_former_primary_or_for_consent() {
     for_each_version(test_name!(), |shop| {
-        let (primary, replica) = start_with_replica_on_the_leader(shop);
-        lose_primary_with_damaged_backlog(shop, primary, replica);
+        let (primary, replica) = shop.start_database("");
+        assert_damaged_backlog_prevents_failover(shop, replica, || {
+            lose_primary_and_restart_replica(primary, replica);
+        });
         power_on(primary);
         shop.assert_no_row_is_lost();
         assert_eq!(shop.wait_until_protected().0.name(), primary.name());
         assert!(kept_dirs(replica).contains(".replaced-"));
 
-        lose_primary_with_damaged_backlog(shop, primary, replica);
+        assert_damaged_backlog_prevents_failover(shop, replica, || primary.power_off());
         replica.ok(&format!("group promote db --on {} --accept-data-loss", replica.name()));
         shop.acknowledged.lock().unwrap().pop();
         shop.assert_no_row_is_lost();

@@ -16,8 +16,8 @@ use super::shutdown::{self, RESTART_TIMEOUT};
 use super::spec::Spec;
 use super::upkeep::Upkeep;
 use super::{
-    archive, clone, commits, pid_file, preflight, promotion, remote, repair, replay, restore, roles,
-    short_segments, slots, standby, start, start_guard,
+    archive, clone, commits, pid_file, preflight, promotion, received_end, remote, repair, replay, restore,
+    roles, short_segments, slots, standby, start, start_guard,
 };
 use crate::types::record_channel::RecordChannel;
 use model::Moment;
@@ -40,7 +40,7 @@ const STATUS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const FOREIGN_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval at which the first view is awaited.
 const VIEW_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The time for marking the data of a stopped resource as a standby's.
+/// The time for the writes to the data directory of a stopped resource.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The node attribute that says whether an instance serves clients, and its values.
@@ -151,11 +151,16 @@ impl Driver {
         self.hand_over_wal(deadline).await
     }
 
-    /// Called after the resource has stopped. Errors are ignored: the next start repeats all of this.
+    /// Called after the resource has stopped. Errors are ignored, because a failed disk must not delay a failover.
     pub(super) async fn clean_up(mut self) {
         self.forget_server();
         self.announce_serving(Serving::Unknown);
-        drop(timeout(CLEAN_UP_TIMEOUT, self.server.host.with_data_dir(data_dir::mark_standby)).await);
+        let received = self.supervisor.received_end();
+        let write = move |dir: &Path| {
+            data_dir::mark_standby(dir)?;
+            received.map_or(Ok(()), |offset| received_end::save_offset(dir, offset))
+        };
+        drop(timeout(CLEAN_UP_TIMEOUT, self.server.host.with_data_dir(write)).await);
         drop(std::fs::remove_dir_all(&self.server.host.files_dir));
     }
 
@@ -498,6 +503,7 @@ async fn inspect_database(
     let control = server.read_control_data().await?;
     let config_dir = server.host.config_dir().to_owned();
     let restore = server.host.with_data_dir(move |dir| restore::find_request(dir, &config_dir)).await?;
+    let received_end = server.host.with_data_dir(received_end::read_offset).await?;
     let mut adoption_obstacle = None;
     if restore.is_none() && server.outside_source(view).is_none() {
         archive::announce_final_progress(server, view, &control).await;
@@ -505,5 +511,5 @@ async fn inspect_database(
             adoption_obstacle = preflight::check_unlogged_tables(&server.host).await.err();
         }
     }
-    Ok(Database { control: control.to_control(), restore, adoption_obstacle })
+    Ok(Database { control: control.to_control(), restore, received_end, adoption_obstacle })
 }

@@ -9,7 +9,9 @@ use super::operation::OperationResult;
 use super::rollout::{Rollout, Started};
 use super::server::Server;
 use super::short_segments::repair_wal_files;
-use super::{access, config, generated, linked_dirs, preflight, restore, rollout, standby, start_guard};
+use super::{
+    access, config, generated, linked_dirs, preflight, received_end, restore, rollout, standby, start_guard,
+};
 use process::Job;
 use replica_supervision::{StartMode, StartOptions};
 use resource_api::replication::ReplicationView;
@@ -21,6 +23,7 @@ const LOG_TAIL_BYTES: u64 = 64 << 10;
 
 fn prepare_data_dir(dir: &Path, files_dir: &Path, mode: StartMode) -> io::Result<()> {
     data_dir::prepare_start(dir)?;
+    received_end::remove_offset(dir)?;
     if mode == StartMode::Standby {
         data_dir::remove_replication_overrides(dir)?;
         data_dir::mark_standby(dir)?;

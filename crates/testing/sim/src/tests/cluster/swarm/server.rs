@@ -145,7 +145,12 @@ impl World {
             Query::Contents => Observation::Contents(directory.map_or(Contents::Empty, Directory::contents)),
             Query::Database { .. } => {
                 let control = self.read_control(node, asset)?;
-                Observation::Database(Database { control, restore: None, adoption_obstacle: None })
+                Observation::Database(Database {
+                    control,
+                    restore: None,
+                    received_end: None,
+                    adoption_obstacle: None,
+                })
             }
             Query::Control => Observation::Control(self.read_control(node, asset)?),
             Query::Markers => {
