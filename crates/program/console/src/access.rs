@@ -5,7 +5,7 @@ use crate::formatting::date_and_time;
 use crate::frame::{Frame, Section, card, table};
 use api::verb::Verb;
 use api::{CredentialInfo, SecretInfo, SessionInfo, TokenInfo};
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::stored::{EventRecord, Role};
 
 /// The data shown on the Access page.
@@ -19,12 +19,12 @@ pub struct Access {
     pub sessions: Vec<SessionInfo>,
 }
 
-fn text_cells<const N: usize>(texts: [&str; N]) -> Vec<Markup> {
+fn text_cells<const N: usize>(texts: [&str; N]) -> Vec<Html> {
     texts.iter().map(|text| html! { (text) }).collect()
 }
 
 /// Renders the Access page.
-pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Html {
     let sessions = access.sessions.iter().rev().map(|session| {
         vec![
             html! { (session.user) },
@@ -58,7 +58,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, access: &Access) -> Markup {
     frame.live_page(Some(Section::Access), "Access", &main)
 }
 
-fn credentials_section(frame: &Frame, credentials: &[CredentialInfo]) -> Markup {
+fn credentials_section(frame: &Frame, credentials: &[CredentialInfo]) -> Html {
     let row = |credential: &CredentialInfo| {
         let expires = credential.expires.as_deref().map_or_else(|| html! { "never" }, date_and_time);
         let mut row = text_cells([
@@ -87,7 +87,7 @@ fn credentials_section(frame: &Frame, credentials: &[CredentialInfo]) -> Markup 
     }
 }
 
-fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Markup {
+fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Html {
     let row = |token: &TokenInfo| {
         let holder = token.used_by.as_deref().or(token.node.as_deref()).unwrap_or(if token.witness {
             "a witness"
@@ -112,7 +112,7 @@ fn tokens_section(frame: &Frame, tokens: &[TokenInfo]) -> Markup {
     }
 }
 
-fn secrets_section(frame: &Frame, secrets: &[SecretInfo]) -> Markup {
+fn secrets_section(frame: &Frame, secrets: &[SecretInfo]) -> Html {
     let row = |secret: &SecretInfo| {
         let mut row = text_cells([&secret.name, &secret.used_by.join(", ")]);
         row.extend([date_and_time(&secret.changed), html! { (secret.by) }]);
@@ -140,7 +140,7 @@ fn secrets_section(frame: &Frame, secrets: &[SecretInfo]) -> Markup {
 }
 
 /// Renders the page that shows a new secret once. `usage` is an instruction and the text to copy below it.
-pub fn secret_page(frame: &Frame, title: &str, secret: &str, usage: (&str, &str)) -> Markup {
+pub fn secret_page(frame: &Frame, title: &str, secret: &str, usage: (&str, &str)) -> Html {
     let main = html! {
         h1 { (title) }
         p .lead { "Copy the secret now. It is not stored and cannot be shown again." }

@@ -7,14 +7,14 @@ use crate::marks::Mark;
 use crate::node::{degree_state, resource_path};
 use api::verb::Verb;
 use api::{ComponentState, Components, FindingInfo, NodeComponents, NodeStatus, NotReady};
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::stored::EventRecord;
 
 /// The maximum number of rows in a table. The command line shows all of them.
 const ROWS_MAX: usize = 30;
 
 /// Renders the Components page.
-pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, found: &Components) -> Html {
     let findings = || found.nodes.iter().flat_map(|node| &node.findings);
     let needs_attention =
         |node: &&NodeComponents| node.differ > 0 || !node.stale.is_empty() || !node.troubles.is_empty();
@@ -58,7 +58,7 @@ fn headline(found: &Components) -> String {
     }
 }
 
-fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Markup {
+fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Html {
     let surplus = (node.differ as usize).saturating_sub(node.findings.len().min(ROWS_MAX));
     let rows =
         node.findings.iter().take(ROWS_MAX).map(|finding| finding_row(frame, snapshot, &node.node, finding));
@@ -75,7 +75,7 @@ fn node_card(frame: &Frame, snapshot: &Snapshot, node: &NodeComponents) -> Marku
     card(&format!("On {}", node.node), &content)
 }
 
-fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &FindingInfo) -> Vec<Markup> {
+fn finding_row(frame: &Frame, snapshot: &Snapshot, node: &str, finding: &FindingInfo) -> Vec<Html> {
     let mark = if finding.class.is_non_blocking_difference() { Mark::Warning } else { Mark::Bad };
     // Strip the path and the class, which the row already shows.
     let reason = finding
@@ -104,7 +104,7 @@ fn find_obstacle<'n>(node: &'n NodeStatus, path: &str, kind: &str) -> Option<&'n
         .find(|entry| entry.kind == kind && [path, kind].contains(&&*resource_path(entry)))
 }
 
-fn readiness_table(snapshot: &Snapshot) -> Markup {
+fn readiness_table(snapshot: &Snapshot) -> Html {
     let (nodes, groups) = (&snapshot.status.nodes, &snapshot.status.groups);
     let all = groups.iter().flat_map(|group| {
         group.resources.iter().map(|resource| (format!("{}/{}", group.name, resource.name), &resource.kind))

@@ -15,17 +15,17 @@ use crate::formatting::build_url;
 use crate::frame::{Frame, Section, card, group_filter, name_link, table};
 use crate::snapshot::GROUPS_MAX;
 use api::verb::Verb;
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::desired::{Channel, GroupSpec, NotifySpec, ResourceSpec};
 
-fn edit_button(frame: &Frame, section: &str, [group, name]: [&str; 2], label: &str) -> Markup {
+fn edit_button(frame: &Frame, section: &str, [group, name]: [&str; 2], label: &str) -> Html {
     let target =
         build_url("/console/configuration/edit", &[("section", section), ("group", group), ("name", name)]);
     html! { @if frame.has_quorum { a .button href=(target) { (label) "…" } } }
 }
 
 /// Renders the Configuration page for the groups whose names contain `filter`.
-pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Html {
     let spec = &snapshot.inputs.spec;
     let groups: Vec<_> =
         spec.groups.iter().filter(|group| group.name.as_str().contains(filter)).take(GROUPS_MAX).collect();
@@ -63,7 +63,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
     frame.live_page(Some(Section::Configuration), "Configuration", &main)
 }
 
-fn group_card(frame: &Frame, group: &GroupSpec) -> Markup {
+fn group_card(frame: &Frame, group: &GroupSpec) -> Html {
     let name = group.name.as_str();
     let row = |resource: &ResourceSpec| {
         vec![
@@ -85,7 +85,7 @@ fn group_card(frame: &Frame, group: &GroupSpec) -> Markup {
     }
 }
 
-fn tiebreaker_section(frame: &Frame, current: Option<&str>) -> Markup {
+fn tiebreaker_section(frame: &Frame, current: Option<&str>) -> Html {
     html! {
         p { (current.unwrap_or(
             "No tiebreaker is set. A two-node cluster needs one to survive the loss of either node; \
@@ -108,7 +108,7 @@ fn tiebreaker_section(frame: &Frame, current: Option<&str>) -> Markup {
     }
 }
 
-fn notify_row(recipient: &NotifySpec) -> Vec<Markup> {
+fn notify_row(recipient: &NotifySpec) -> Vec<Html> {
     let channel = match &recipient.channel {
         Channel::Command(_) => "command".to_owned(),
         Channel::Mail(addresses) => format!("email to {}", addresses.join(", ")),
@@ -122,7 +122,7 @@ fn notify_row(recipient: &NotifySpec) -> Vec<Markup> {
 }
 
 /// Renders the confirmation page for a test notification.
-pub fn test_sent_page(frame: &Frame, text: &str) -> Markup {
+pub fn test_sent_page(frame: &Frame, text: &str) -> Html {
     let main = html! {
         h1 { "The test notification is being sent." }
         p .lead { (text) }

@@ -6,14 +6,14 @@ use crate::frame::{Frame, Section, card};
 use crate::marks::Mark;
 use api::{EventQuery, Events, PlanSummary};
 use events::Entry;
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::stored::EventRecord;
 
 /// The number of recent events at the bottom of other pages.
 const RECENT_EVENTS_MAX: usize = 6;
 
 /// Renders the Events page with the results of a query.
-pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
+pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Html {
     let page_url = |before: Option<String>| {
         api::client::with_query("/console/events", &EventQuery { before, limit: None, ..query.clone() })
     };
@@ -50,11 +50,7 @@ pub fn page(frame: &Frame, query: &EventQuery, found: &Events) -> Markup {
 }
 
 /// Renders the most recent events that satisfy `wanted`, and a link to the full list at `all`.
-pub(crate) fn recent_events(
-    snapshot: &Snapshot,
-    include: impl Fn(&&EventRecord) -> bool,
-    all: &str,
-) -> Markup {
+pub(crate) fn recent_events(snapshot: &Snapshot, include: impl Fn(&&EventRecord) -> bool, all: &str) -> Html {
     // Skip consecutive duplicates: every node reports the loss of a peer with the same text.
     let mut newer = "";
     let events = snapshot
@@ -75,7 +71,7 @@ const LEVELS: [(&str, &str); 4] = [
 ];
 
 /// Renders one row per event, with the date above the first event of each day.
-pub(crate) fn event_rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Markup {
+pub(crate) fn event_rows<'e>(events: impl Iterator<Item = &'e EventRecord>) -> Html {
     let mut day = String::new();
     html! {
         ol .events { @for event in events {
@@ -110,7 +106,7 @@ pub fn explanation_page(
     snapshot: &Snapshot,
     entry: &Entry,
     plan: Option<&(PlanSummary, Vec<String>)>,
-) -> Markup {
+) -> Html {
     let title = format!("Event {}", entry.id);
     let main = html! {
         h1 { (title) }

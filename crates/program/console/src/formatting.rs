@@ -1,25 +1,25 @@
 //! Text formatting helpers shared by several pages.
 
 use api::{GroupStatus, NodeState, ProtectionMechanism};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders text, with the parts between backticks as `<code>`.
-pub(crate) fn render_inline_code(text: &str) -> Markup {
+pub(crate) fn render_inline_code(text: &str) -> Html {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
 /// Renders an RFC 3339 timestamp to the minute: `2026-11-22 18:30`.
-pub(crate) fn date_and_time(timestamp: &str) -> Markup {
+pub(crate) fn date_and_time(timestamp: &str) -> Html {
     time_element(timestamp, 0..16)
 }
 
 /// Renders an RFC 3339 timestamp to the second.
-pub(crate) fn precise_time(timestamp: &str) -> Markup {
+pub(crate) fn precise_time(timestamp: &str) -> Html {
     time_element(timestamp, 0..19)
 }
 
 /// Renders the characters `part` of a timestamp in UTC. The script replaces them with those of the local time.
-fn time_element(timestamp: &str, part: std::ops::Range<usize>) -> Markup {
+fn time_element(timestamp: &str, part: std::ops::Range<usize>) -> Html {
     let text = timestamp.get(part.clone()).unwrap_or(timestamp).replace('T', " ");
     html! { time datetime=(timestamp) data-part={ (part.start) "," (part.end) } { (text) } }
 }
@@ -43,7 +43,7 @@ pub(crate) fn format_max_delay(ms: u64) -> String {
 }
 
 /// Renders the time of day of an RFC 3339 timestamp.
-pub(crate) fn time_of_day(timestamp: &str) -> Markup {
+pub(crate) fn time_of_day(timestamp: &str) -> Html {
     time_element(timestamp, 11..19)
 }
 

@@ -4,7 +4,7 @@ use crate::formatting::{build_url, render_inline_code, time_of_day};
 use crate::marks::Mark;
 use api::RolloutStatus;
 use api::verb::Verb;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use model::stored::Role;
 
 /// The navigation section that a page belongs to.
@@ -60,22 +60,22 @@ impl Frame {
     }
 
     /// Renders a button that opens the preview of a change, or nothing if the user cannot make that change.
-    pub(crate) fn button(&self, verb: Verb, subject: &str, label: &str) -> Markup {
+    pub(crate) fn button(&self, verb: Verb, subject: &str, label: &str) -> Html {
         let target = build_url("/console/do", &[("verb", &api::json_name(verb)), ("subject", subject)]);
         html! { @if self.allows(verb) { a .button href=(target) { (label) "…" } } }
     }
 
     /// Renders a page that updates live.
-    pub(crate) fn live_page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+    pub(crate) fn live_page(&self, section: Option<Section>, title: &str, main: &Html) -> Html {
         self.document(section, title, &html! { main #main data-live { (main) } })
     }
 
     /// Renders a page that does not update, because the user bases a decision on its content.
-    pub(crate) fn static_page(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+    pub(crate) fn static_page(&self, section: Option<Section>, title: &str, main: &Html) -> Html {
         self.document(section, title, &html! { main #main { (main) } })
     }
 
-    fn document(&self, section: Option<Section>, title: &str, main: &Markup) -> Markup {
+    fn document(&self, section: Option<Section>, title: &str, main: &Html) -> Html {
         let name = self.cluster.as_deref().unwrap_or("Steadfast");
         html! {
             (DOCTYPE)
@@ -101,7 +101,7 @@ impl Frame {
     }
 
     /// Renders an error page.
-    pub fn error_page(&self, problem: &api::Problem) -> Markup {
+    pub fn error_page(&self, problem: &api::Problem) -> Html {
         let main = html! {
             h1 { "The request failed." }
             (refusal_notice(problem))
@@ -110,7 +110,7 @@ impl Frame {
         self.static_page(None, "Error", &main)
     }
 
-    fn header(&self, section: Option<Section>, name: &str) -> Markup {
+    fn header(&self, section: Option<Section>, name: &str) -> Html {
         let entries = [
             (Section::Overview, "/console/", "Overview"),
             (Section::WhatIf, "/console/what-if", "What if"),
@@ -146,7 +146,7 @@ impl Frame {
     }
 
     /// Renders the hidden banner that the script shows when this node stops responding.
-    fn unreachable_banner(&self) -> Markup {
+    fn unreachable_banner(&self) -> Html {
         html! {
             div #gone role="alert" hidden {
                 p {
@@ -167,7 +167,7 @@ impl Frame {
 }
 
 /// Renders a notice that needs the user's attention.
-pub fn notice(mark: Mark, title: &str, text: &str, action: &Markup) -> Markup {
+pub fn notice(mark: Mark, title: &str, text: &str, action: &Html) -> Html {
     html! {
         section class={ "notice " (mark.class()) } {
             (mark.icon())
@@ -178,14 +178,14 @@ pub fn notice(mark: Mark, title: &str, text: &str, action: &Markup) -> Markup {
 }
 
 /// Renders the reason why a request was refused, and the next step.
-pub(crate) fn refusal_notice(problem: &api::Problem) -> Markup {
+pub(crate) fn refusal_notice(problem: &api::Problem) -> Html {
     let next = problem.next.as_ref().map(|next| format!("Next: `{next}`")).unwrap_or_default();
     html! { div role="alert" { (notice(Mark::Bad, &problem.message, &next, &html! {})) } }
 }
 
 /// Renders a table whose first column holds the row headers. On a narrow screen each row becomes a block. An empty
 /// heading marks the column of buttons.
-pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<Markup>>) -> Markup {
+pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<Html>>) -> Html {
     let rows: Vec<_> = rows.into_iter().collect();
     html! {
         @if rows.is_empty() { p .quiet { "None." } } @else {
@@ -204,17 +204,17 @@ pub(crate) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<Markup
 }
 
 /// A box with a heading.
-pub(crate) fn card(title: &str, content: &Markup) -> Markup {
+pub(crate) fn card(title: &str, content: &Html) -> Html {
     html! { section .card { h2 { (title) } (content) } }
 }
 
 /// A link to the page of a `group` or a `node`.
-pub(crate) fn name_link(kind: &str, name: &str) -> Markup {
+pub(crate) fn name_link(kind: &str, name: &str) -> Html {
     html! { a .name href={ "/console/" (kind) "/" (name) } { (name) } }
 }
 
 /// The form that filters the groups of a page, if not all are shown.
-pub(crate) fn group_filter(filter: &str, visible: usize, all: usize) -> Markup {
+pub(crate) fn group_filter(filter: &str, visible: usize, all: usize) -> Html {
     html! {
         @if visible < all || !filter.is_empty() {
             form .search method="get" role="search" {

@@ -11,7 +11,7 @@ use api::{
     GroupOutlook, GroupState, GroupStatus, ProtectionState, ReplicaRole, ReplicaState, ReplicaStatus,
     ResourceState, ResourceStatus, ResourceWait,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use planner::verdicts::NodeVerdict;
 
 /// Renders the group page.
@@ -21,7 +21,7 @@ pub fn page(
     group: &GroupStatus,
     outlook: &GroupOutlook,
     history: &api::History,
-) -> Markup {
+) -> Html {
     let name = &group.name;
     let location = group.owner.as_deref().map_or_else(String::new, |owner| format!(" on {owner}"));
     let verdicts = outlook.nodes.iter().map(|verdict| verdict_row(frame, snapshot, group, verdict));
@@ -53,12 +53,7 @@ pub fn page(
     frame.live_page(Some(Section::Overview), name, &main)
 }
 
-fn verdict_row(
-    frame: &Frame,
-    snapshot: &Snapshot,
-    group: &GroupStatus,
-    verdict: &NodeVerdict,
-) -> Vec<Markup> {
+fn verdict_row(frame: &Frame, snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) -> Vec<Html> {
     let ((mark, word), node) = (role_label(snapshot, group, verdict), verdict.node.as_str());
     let target = build_url("/console/do", &[("verb", "move"), ("subject", &group.name), ("to", node)]);
     let may_move = frame.allows(Verb::Move) && matches!(mark, Mark::Next | Mark::Ready);
@@ -66,7 +61,7 @@ fn verdict_row(
     vec![name_link("node", node), mark.with_label(word), render_inline_code(&verdict.reason), button]
 }
 
-fn replication_table(frame: &Frame, group: &str, replicas: &[ReplicaStatus]) -> Markup {
+fn replication_table(frame: &Frame, group: &str, replicas: &[ReplicaStatus]) -> Html {
     let has_primary = replicas.iter().any(|replica| replica.role == ReplicaRole::Primary);
     let row = |replica: &ReplicaStatus| {
         let mark = match replica.state {
@@ -93,7 +88,7 @@ fn replication_table(frame: &Frame, group: &str, replicas: &[ReplicaStatus]) -> 
     table(&["Node", "Role", "State", "In sync", ""], replicas.iter().map(row))
 }
 
-fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Markup {
+fn takeover_section(group: &GroupStatus, waits: &[ResourceWait]) -> Html {
     let row = |wait: &ResourceWait| {
         let sum = html! {
             (wait.wait_ms.map_or_else(|| "until confirmed".to_owned(), format_max_delay))
@@ -131,7 +126,7 @@ fn resource_row(
     snapshot: &Snapshot,
     group: &GroupStatus,
     resource: &ResourceStatus,
-) -> Vec<Markup> {
+) -> Vec<Html> {
     let mark = match resource.state {
         _ if resource.starting => Mark::Next,
         ResourceState::Online => Mark::Good,

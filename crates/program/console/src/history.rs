@@ -4,7 +4,7 @@ use crate::formatting::{build_url, date_and_time, precise_time, render_inline_co
 use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
 use api::{GroupHistory, History, HistoryPeriod, HistoryQuery, Incident, PeriodKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::{HumanDuration, Timestamp};
 use serde::Deserialize;
 use std::ops::Range;
@@ -37,7 +37,7 @@ impl GroupPage {
 }
 
 /// Renders the History page. The groups of `group_page` must have their timelines.
-pub fn page(frame: &Frame, query: &HistoryQuery, group_page: GroupPage, history: &History) -> Markup {
+pub fn page(frame: &Frame, query: &HistoryQuery, group_page: GroupPage, history: &History) -> Html {
     let title =
         query.group.as_ref().map_or_else(|| "History".to_owned(), |group| format!("History of {group}"));
     let groups = history.groups.iter().skip(group_page.positions().start).take(GROUPS_PER_PAGE);
@@ -72,14 +72,14 @@ pub fn page(frame: &Frame, query: &HistoryQuery, group_page: GroupPage, history:
 }
 
 /// Renders the form fields for the bounds of a period. The script converts local times.
-pub(crate) fn period_fields(since: Option<&str>, until: Option<&str>) -> Markup {
+pub(crate) fn period_fields(since: Option<&str>, until: Option<&str>) -> Html {
     html! { @for (name, label, value) in [("since", "From ", since), ("until", "To ", until)] {
         label { (label) input name=(name) size="21" data-time placeholder="2h or 2026-11-22 18:30" value=[value]; }
     } }
 }
 
 /// Renders the virtual IPs of the only group in `history`, and since when it has been in its state.
-pub(crate) fn current_state(history: &History) -> Markup {
+pub(crate) fn current_state(history: &History) -> Html {
     html! { @if let Some(group) = history.groups.first() {
         p .verbs {
             @for address in &group.addresses { span { "Address " code { (address) } } }
@@ -94,7 +94,7 @@ pub(crate) fn current_state(history: &History) -> Markup {
 }
 
 /// Renders the timeline and the incidents of the only group in `history`.
-pub(crate) fn group_card(name: &str, history: &History) -> Markup {
+pub(crate) fn group_card(name: &str, history: &History) -> Html {
     let content = html! {
         (availability_table(history, &HistoryQuery::default(), history.groups.iter()))
         @if !history.incidents.is_empty() { (incident_table(&history.incidents)) }
@@ -111,7 +111,7 @@ fn page_url(query: &HistoryQuery, incident_page: u32, group_page: u32) -> String
     format!("{url}&group_page={group_page}")
 }
 
-fn page_links(list: &str, page: u32, pages: u64, url: impl Fn(u32) -> String) -> Markup {
+fn page_links(list: &str, page: u32, pages: u64, url: impl Fn(u32) -> String) -> Html {
     let last = u32::try_from(pages.max(1)).unwrap_or(u32::MAX);
     html! { @if page > last {
         p .verbs {
@@ -131,7 +131,7 @@ fn availability_table<'g>(
     history: &History,
     query: &HistoryQuery,
     groups: impl Iterator<Item = &'g GroupHistory>,
-) -> Markup {
+) -> Html {
     let row = |group: &GroupHistory| {
         let only_group = HistoryQuery { group: Some(group.name.clone()), ..query.clone() };
         vec![
@@ -157,7 +157,7 @@ fn period_mark(kind: PeriodKind) -> Mark {
 }
 
 /// Draws the periods of a group to scale. Outages are drawn last, and higher than the rest.
-fn timeline(history: &History, group: &GroupHistory) -> Markup {
+fn timeline(history: &History, group: &GroupHistory) -> Html {
     let unix_ms = |time: &str| time.parse::<Timestamp>().unwrap_or_default().unix_ms() as f64;
     let (since, until) = (unix_ms(&history.since), unix_ms(&history.until));
     let percent = |time: &str| ((unix_ms(time) - since) * 100.0 / (until - since).max(1.0)).clamp(0.0, 100.0);
@@ -184,7 +184,7 @@ fn timeline(history: &History, group: &GroupHistory) -> Markup {
     }
 }
 
-fn incident_table(incidents: &[Incident]) -> Markup {
+fn incident_table(incidents: &[Incident]) -> Html {
     let row = |incident: &Incident| {
         // The events from ten seconds before the outage to ten seconds after it.
         let shift = |time: &str, ms: i64| {
@@ -208,7 +208,7 @@ fn incident_table(incidents: &[Incident]) -> Markup {
     table(&["Start", "Group", "Duration", "Cause", "Outcome"], incidents.iter().map(row))
 }
 
-fn change_table(timeline: &[HistoryPeriod]) -> Markup {
+fn change_table(timeline: &[HistoryPeriod]) -> Html {
     let row = |period: &HistoryPeriod| {
         vec![
             precise_time(&period.start),

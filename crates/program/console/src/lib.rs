@@ -32,7 +32,7 @@ mod snapshot;
 pub mod verb;
 pub mod what_if;
 
-pub use maud::Markup;
+pub use maud::Html;
 pub use snapshot::Snapshot;
 
 /// The style sheet.

@@ -3,7 +3,7 @@
 use crate::formatting::{build_url, precise_time};
 use crate::frame::{Frame, Section, card};
 use api::{LogQuery, Logs};
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::stored::Role;
 
 /// The choices for the number of lines.
@@ -22,7 +22,7 @@ pub struct Selection<'a> {
 }
 
 /// Renders the Logs page.
-pub fn page(frame: &Frame, selection: &Selection<'_>, logs: &Logs) -> Markup {
+pub fn page(frame: &Frame, selection: &Selection<'_>, logs: &Logs) -> Html {
     let sources = logs.lines.chunk_by(|a, b| (&a.node, &a.resource) == (&b.node, &b.resource));
     let main = html! {
         h1 data-poll[selection.follow] { "Logs of " a href={ "/console/group/" (selection.group) } { (selection.group) } }
@@ -50,7 +50,7 @@ pub fn page(frame: &Frame, selection: &Selection<'_>, logs: &Logs) -> Markup {
     }
 }
 
-fn filter_form(selection: &Selection<'_>) -> Markup {
+fn filter_form(selection: &Selection<'_>) -> Html {
     let query = selection.query;
     html! {
         form .search method="get" {
@@ -86,13 +86,13 @@ fn escape_controls(text: &str) -> String {
 }
 
 /// Renders the link to the logs of a group or, if `resource` is not empty, of one resource. Viewers get no link.
-pub(crate) fn logs_link(frame: &Frame, group: &str, resource: &str) -> Markup {
+pub(crate) fn logs_link(frame: &Frame, group: &str, resource: &str) -> Html {
     let target = build_url(&format!("/console/logs/{group}"), &[("resource", resource)]);
     html! { @if frame.role >= Some(Role::Operator) { a href=(target) { "Logs" } } }
 }
 
 /// Renders the link that downloads a support report, for administrators. A report needs no quorum.
-pub(crate) fn report_link(frame: &Frame) -> Markup {
+pub(crate) fn report_link(frame: &Frame) -> Html {
     html! {
         @if frame.role == Some(Role::Administrator) { p { a href="/console/report" { "Download a support report" } } }
     }

@@ -1,6 +1,6 @@
 //! Status icons. Each state has its own shape, in addition to its colour and label.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use planner::verdicts::PlacementRole;
 
 /// A state, as a shape and a colour.
@@ -46,22 +46,22 @@ impl Mark {
     }
 
     /// Renders the icon. It is hidden from screen readers, because a label accompanies it.
-    pub fn icon(self) -> Markup {
+    pub fn icon(self) -> Html {
         html! { svg class={ "mark " (self.class()) } aria-hidden="true" { use href={ "#" (self.class()) } {} } }
     }
 
     /// Renders the icon with a label.
-    pub(crate) fn with_label(self, label: &str) -> Markup {
+    pub(crate) fn with_label(self, label: &str) -> Html {
         html! { span class={ "state " (self.class()) } { (self.icon()) (label) } }
     }
 
     /// Renders the SVG definitions of all icons, which each page includes once.
-    pub(crate) fn symbols() -> Markup {
+    pub(crate) fn symbols() -> Html {
         let all = [Self::Good, Self::Next, Self::Ready, Self::Warning, Self::Bad, Self::Neutral];
         html! { svg .unseen aria-hidden="true" { @for mark in all { (mark.symbol()) } } }
     }
 
-    fn symbol(self) -> Markup {
+    fn symbol(self) -> Html {
         html! {
             symbol id=(self.class()) viewBox="0 0 16 16" {
                 @match self {

@@ -8,7 +8,7 @@ use crate::what_if::url_with_failure;
 use api::forecast::Prospect;
 use api::verb::Verb;
 use api::{GroupState, GroupStatus, NodeState, NodeStatus, ProtectionState, UpDown};
-use maud::{Markup, html};
+use maud::{Html, html};
 use planner::verdicts::{GroupVerdicts, NodeVerdict, PlacementRole};
 
 /// The maximum number of node columns. Larger clusters get one column per role instead.
@@ -27,7 +27,7 @@ pub(crate) fn matrix(
     snapshot: &Snapshot,
     verdicts: &[GroupVerdicts],
     supposed: &[String],
-) -> Markup {
+) -> Html {
     let (nodes, is_real) = (&snapshot.status.nodes, supposed.is_empty());
     let group_of = |placement: &GroupVerdicts| {
         snapshot.status.groups.iter().find(|group| group.name == placement.group.as_str())
@@ -64,7 +64,7 @@ pub(crate) fn matrix(
     }
 }
 
-fn group_heading(snapshot: &Snapshot, group: &GroupStatus) -> Markup {
+fn group_heading(snapshot: &Snapshot, group: &GroupStatus) -> Html {
     let resources: Vec<&str> = group.resources.iter().map(|resource| resource.name.as_str()).collect();
     html! {
         (name_link("group", &group.name)) " "
@@ -78,7 +78,7 @@ fn group_heading(snapshot: &Snapshot, group: &GroupStatus) -> Markup {
     }
 }
 
-fn takeover_wait(group: &GroupStatus) -> Markup {
+fn takeover_wait(group: &GroupStatus) -> Html {
     let Some(forecast) = group.current_forecast() else { return html! {} };
     html! {
         @match (forecast.state, forecast.after_ms) {
@@ -101,7 +101,7 @@ fn takeover_wait(group: &GroupStatus) -> Markup {
     }
 }
 
-fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus, supposed: &[String]) -> Markup {
+fn node_heading(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus, supposed: &[String]) -> Html {
     let (all, up) =
         (node.networks.len(), node.networks.iter().filter(|network| network.state == UpDown::Up).count());
     let (mark, state) = match node.state {
@@ -189,7 +189,7 @@ pub(crate) fn role_label(
     }
 }
 
-fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) -> Markup {
+fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) -> Html {
     let (mark, word) = role_label(snapshot, group, verdict);
     // Shorten `/usr/lib/libpq.so.5 is older: …` to `libpq.so.5 is older`. The node page shows the full reason.
     let cause = match verdict.part {
@@ -212,7 +212,7 @@ fn node_cell(snapshot: &Snapshot, group: &GroupStatus, verdict: &NodeVerdict) ->
     }
 }
 
-fn role_cell(group: &GroupStatus, placement: &GroupVerdicts, part: PlacementRole, heading: &str) -> Markup {
+fn role_cell(group: &GroupStatus, placement: &GroupVerdicts, part: PlacementRole, heading: &str) -> Html {
     let names: Vec<&str> = placement
         .nodes
         .iter()

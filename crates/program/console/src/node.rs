@@ -7,10 +7,10 @@ use crate::frame::{Frame, Section, card, name_link, table};
 use crate::marks::Mark;
 use api::verb::Verb;
 use api::{GroupStatus, NodeState, NodeStatus, NotReady, UpDown};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the node page.
-pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Html {
     let name = &node.name;
     let is_here = |group: &&GroupStatus| group.is_owned_by(name);
     let groups = snapshot.status.groups.iter().filter(is_here);
@@ -44,7 +44,7 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
     frame.live_page(Some(Section::Overview), name, &main)
 }
 
-fn buttons(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Markup {
+fn buttons(frame: &Frame, snapshot: &Snapshot, node: &NodeStatus) -> Html {
     let button = |verb, label| frame.button(verb, &node.name, label);
     html! {
         @match node.state {
@@ -69,7 +69,7 @@ pub(crate) fn resource_path(entry: &NotReady) -> String {
 }
 
 /// Renders the degree of readiness as an icon with a label.
-pub(crate) fn degree_state(entry: &NotReady) -> Markup {
+pub(crate) fn degree_state(entry: &NotReady) -> Html {
     match entry.degree {
         api::ReadinessLevel::Lowered => Mark::Ready.with_label("less preferred"),
         api::ReadinessLevel::NotReady => Mark::Warning.with_label("not ready"),
@@ -77,7 +77,7 @@ pub(crate) fn degree_state(entry: &NotReady) -> Markup {
     }
 }
 
-fn readiness_table(node: &NodeStatus) -> Markup {
+fn readiness_table(node: &NodeStatus) -> Html {
     let entries = node.not_ready.iter().chain(&node.lowered);
     let rows: Vec<_> = entries
         .map(|entry| {

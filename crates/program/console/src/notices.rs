@@ -6,13 +6,13 @@ use crate::frame::{Frame, Section, card, notice};
 use crate::marks::Mark;
 use api::verb::{VERBS, Verb};
 use articles::{Article, Diagnosis, Evidence, Kind};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The number of notices that are visible; the others are collapsed.
 const VISIBLE_NOTICES_MAX: usize = 3;
 
 /// Renders all notices of the overview.
-pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Markup {
+pub(crate) fn notices(frame: &Frame, snapshot: &Snapshot) -> Html {
     let status = &snapshot.status;
     let mut all = Vec::new();
     if let Some(next) = &status.membership.next {
@@ -64,7 +64,7 @@ fn consequence(snapshot: &Snapshot, evidence: &Evidence) -> Option<String> {
     (!groups.is_empty()).then(|| format!("{name} is not ready for {}.", join_names(&groups)))
 }
 
-fn diagnosis_notice(frame: &Frame, snapshot: &Snapshot, diagnosis: &Diagnosis) -> Markup {
+fn diagnosis_notice(frame: &Frame, snapshot: &Snapshot, diagnosis: &Diagnosis) -> Html {
     // Versions and checksums are on the article's page.
     let brief = |evidence: &Evidence| match evidence.fact.kind {
         Kind::Finding => evidence_line(evidence).split(": ").take(2).collect::<Vec<_>>().join(": "),
@@ -85,7 +85,7 @@ fn diagnosis_notice(frame: &Frame, snapshot: &Snapshot, diagnosis: &Diagnosis) -
 }
 
 /// Renders the button that is equivalent to these `steadfast` arguments, if there is one.
-fn command_button(frame: &Frame, arguments: &str) -> Markup {
+fn command_button(frame: &Frame, arguments: &str) -> Html {
     let arguments = arguments.trim_end_matches(" --reason WHY");
     let found = VERBS.iter().find_map(|entry| {
         let verb = entry.command.trim_end_matches(" {subject}").trim_end_matches(" --node");
@@ -98,7 +98,7 @@ fn command_button(frame: &Frame, arguments: &str) -> Markup {
 }
 
 /// Renders an article, with the evidence and the resolution if it currently matches.
-pub fn article_page(frame: &Frame, snapshot: &Snapshot, article: &Article) -> Markup {
+pub fn article_page(frame: &Frame, snapshot: &Snapshot, article: &Article) -> Html {
     let diagnosis = snapshot.diagnoses.iter().find(|diagnosis| diagnosis.article.id == article.id);
     let main = html! {
         h1 { (article.title) }

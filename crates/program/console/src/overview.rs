@@ -7,10 +7,10 @@ use crate::marks::Mark;
 use crate::matrix::matrix;
 use crate::notices::notices;
 use api::TiebreakerSummary;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the overview for the groups whose names contain `filter`.
-pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Html {
     let (headline, more) = headline(snapshot);
     let filtered = (!filter.is_empty()).then(|| snapshot.verdicts_matching(filter));
     let verdicts = filtered.as_ref().unwrap_or(&snapshot.verdicts);
@@ -30,13 +30,13 @@ pub fn page(frame: &Frame, snapshot: &Snapshot, filter: &str) -> Markup {
     frame.live_page(Some(Section::Overview), &headline, &main)
 }
 
-fn tiebreaker_card(summary: &str) -> Markup {
+fn tiebreaker_card(summary: &str) -> Html {
     let is_up = TiebreakerSummary::parse(summary).is_some_and(|tiebreaker| tiebreaker.is_up);
     let mark = if is_up { Mark::Good } else { Mark::Bad };
     card("Tiebreaker", &html! { p { (mark.icon()) (summary) } })
 }
 
-fn first_group_card(frame: &Frame) -> Markup {
+fn first_group_card(frame: &Frame) -> Html {
     let content = html! {
         p { "A group is a set of resources that run on one node and move together." }
         @if frame.allows_administration() {

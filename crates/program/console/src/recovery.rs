@@ -3,10 +3,10 @@
 use crate::formatting::render_inline_code;
 use crate::frame::{Frame, Section, card, table};
 use api::DiscoveredAddress;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the cards for the Configuration page.
-pub(crate) fn recovery_cards(frame: &Frame) -> Markup {
+pub(crate) fn recovery_cards(frame: &Frame) -> Html {
     let backup = html! {
         p {
             "A backup contains the cluster configuration and other secrets, but no application data. "
@@ -32,7 +32,7 @@ pub(crate) fn recovery_cards(frame: &Frame) -> Markup {
 }
 
 /// Renders the result of a search for members.
-pub fn discovery_page(frame: &Frame, results: &[DiscoveredAddress]) -> Markup {
+pub fn discovery_page(frame: &Frame, results: &[DiscoveredAddress]) -> Html {
     let row = |result: &DiscoveredAddress| {
         vec![
             html! { (result.address) },

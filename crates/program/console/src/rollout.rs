@@ -5,10 +5,10 @@ use crate::frame::{Frame, Section, card, name_link, notice, table};
 use crate::marks::Mark;
 use api::verb::Verb;
 use api::{RolloutNode, RolloutNodeState, RolloutState, RolloutStatus};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the rollout in progress, or else the most recent one.
-pub fn page(frame: &Frame, rollout: Option<&RolloutStatus>) -> Markup {
+pub fn page(frame: &Frame, rollout: Option<&RolloutStatus>) -> Html {
     let main = html! {
         @match rollout { Some(rollout) => (details(frame, rollout)), None => h1 { "No rollout has run yet." } }
         p { a href="/console/components" { "Back to the components" } }
@@ -16,7 +16,7 @@ pub fn page(frame: &Frame, rollout: Option<&RolloutStatus>) -> Markup {
     frame.live_page(Some(Section::Components), "Rollout", &main)
 }
 
-fn details(frame: &Frame, rollout: &RolloutStatus) -> Markup {
+fn details(frame: &Frame, rollout: &RolloutStatus) -> Html {
     let state = rollout.state;
     let row = |node: &RolloutNode| {
         vec![
@@ -59,7 +59,7 @@ fn stage_mark(node: &RolloutNode) -> Mark {
 }
 
 /// Renders the progress line at the top of every page.
-pub(crate) fn progress_line(rollout: &RolloutStatus) -> Markup {
+pub(crate) fn progress_line(rollout: &RolloutStatus) -> Html {
     html! {
         p .progress {
             a href="/console/rollout" { "Rolling " (rollout.purpose) ": " (rollout.state) }

@@ -2,10 +2,10 @@
 
 use crate::frame::{Frame, card, notice};
 use crate::marks::Mark;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the sign-in page. If the URL fragment contains a sign-in code, the script submits it automatically.
-pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
+pub fn page(frame: &Frame, problem: Option<&str>) -> Html {
     if frame.cluster.is_none() {
         return first_steps_page(frame);
     }
@@ -29,7 +29,7 @@ pub fn page(frame: &Frame, problem: Option<&str>) -> Markup {
 }
 
 /// Renders setup instructions. Without a cluster there are no sessions and no data to protect.
-fn first_steps_page(frame: &Frame) -> Markup {
+fn first_steps_page(frame: &Frame) -> Html {
     let main = html! {
         h1 { "This node is not part of a cluster yet." }
         (card("First steps", &html! {

@@ -99,7 +99,7 @@ fn lose_owner(status: &mut Status, inputs: &mut PlanInputs, takeover: Takeover) 
 
 /// Compares the page's `main` element with its golden file, and checks that the page contains each of `words`.
 #[track_caller]
-fn check_page(name: &str, page: Markup, words: &[&str]) {
+fn check_page(name: &str, page: Html, words: &[&str]) {
     let page = page.into_string();
     for word in words {
         assert!(page.contains(word), "{word}: {page}");
@@ -218,7 +218,7 @@ fn outage_history(reason: &str) -> api::History {
 }
 
 /// Renders all pages with `text` in every position where a node, an agent or a user supplies the content.
-fn pages_with(text: &str) -> Vec<(&'static str, Markup)> {
+fn pages_with(text: &str) -> Vec<(&'static str, Html)> {
     let mut now = snapshot(|status, _| {
         (status.groups[0].reason, status.alarms[0].text) = (text.to_owned(), text.to_owned());
     });

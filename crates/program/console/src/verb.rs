@@ -4,13 +4,13 @@ use crate::formatting::{build_url, render_inline_code};
 use crate::frame::{Frame, Section, card, notice, refusal_notice};
 use crate::marks::Mark;
 use api::{GroupEffect, Intent, Preview, Problem};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The maximum number of lines in a list; the rest is shown as a count.
 const LINES_MAX: usize = 50;
 
 /// Renders the preview. `problem` is the error of the previous submission, if it was refused.
-pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&Problem>) -> Markup {
+pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&Problem>) -> Html {
     let main = html! {
         h1 { (preview.title) "?" }
         p .lead { (preview.meaning) }
@@ -32,7 +32,7 @@ pub fn page(frame: &Frame, intent: &Intent, preview: &Preview, problem: Option<&
     frame.static_page(Some(Section::Overview), &preview.title, &main)
 }
 
-fn confirmation_form(intent: &Intent, preview: &Preview) -> Markup {
+fn confirmation_form(intent: &Intent, preview: &Preview) -> Html {
     let (verb, to) = (api::json_name(intent.verb), preview.to.as_deref().unwrap_or_default());
     let query =
         [("verb", &*verb), ("subject", &intent.subject), ("to", to), ("credentials", &intent.credentials)];
@@ -53,7 +53,7 @@ fn confirmation_form(intent: &Intent, preview: &Preview) -> Markup {
     }
 }
 
-fn destination_choices(intent: &Intent, preview: &Preview) -> Markup {
+fn destination_choices(intent: &Intent, preview: &Preview) -> Html {
     html! {
         p .verbs { @for choice in preview.destinations.iter().filter(|destination| destination.refusal.is_none()) {
             @let query = [("verb", "move"), ("subject", &intent.subject), ("to", &choice.node)];
@@ -67,7 +67,7 @@ fn destination_choices(intent: &Intent, preview: &Preview) -> Markup {
 }
 
 /// Renders the card with the effects of a change.
-pub(crate) fn effects_card(groups: &[GroupEffect], notes: &[String]) -> Markup {
+pub(crate) fn effects_card(groups: &[GroupEffect], notes: &[String]) -> Html {
     let surplus = groups.len().saturating_sub(LINES_MAX) + notes.len().saturating_sub(LINES_MAX);
     let content = html! { ul .plain {
         @if groups.is_empty() { li { (Mark::Good.with_label("No group moves or stops now.")) } }

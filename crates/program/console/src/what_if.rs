@@ -7,7 +7,7 @@ use crate::marks::Mark;
 use crate::matrix::matrix;
 use api::forecast::Prospect;
 use api::{GroupState, NodeState};
-use maud::{Markup, html};
+use maud::{Html, html};
 use planner::NodeAvailability;
 use planner::foresight::{self, FailureLoss};
 use planner::hypothesis::Hypothesis;
@@ -23,7 +23,7 @@ pub(crate) fn url_with_failure(supposed: &[String], further: &str) -> String {
 }
 
 /// Renders the page. `supposed` lists the simultaneous failures to simulate, such as `node:n1=down`.
-pub fn page(frame: &Frame, snapshot: &Snapshot, supposed: &[String]) -> Markup {
+pub fn page(frame: &Frame, snapshot: &Snapshot, supposed: &[String]) -> Html {
     let main = html! {
         @if supposed.is_empty() {
             h1 { "What if something fails?" }
@@ -78,7 +78,7 @@ fn simulate_failures(snapshot: &Snapshot, supposed: &[String]) -> Result<Snapsho
     Ok(Snapshot::new(status, inputs, snapshot.components.clone()))
 }
 
-fn outcome(frame: &Frame, now: &Snapshot, after: &Snapshot, supposed: &[String]) -> Markup {
+fn outcome(frame: &Frame, now: &Snapshot, after: &Snapshot, supposed: &[String]) -> Html {
     let groups = || after.status.groups.iter().filter(|group| !after.is_wanted_offline(group));
     let down: Vec<&str> =
         groups().filter(|group| group.owner.is_none()).map(|group| group.name.as_str()).collect();
@@ -119,7 +119,7 @@ fn doubtful_takeovers<'s>(now: &'s Snapshot, supposed: &[String]) -> Vec<(&'s st
     now.status.groups.iter().filter_map(of_group).collect()
 }
 
-fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Markup {
+fn further_failures(snapshot: &Snapshot, supposed: &[String]) -> Html {
     let (spec, view) = (&snapshot.inputs.spec, &snapshot.inputs.view);
     let mut all = foresight::single_failures(spec, view);
     all.extend(foresight::domain_failures(spec, view));

@@ -5,7 +5,7 @@ use super::form::{input, submission_errors, text_editor};
 use crate::frame::{Frame, Section, card};
 use api::Problem;
 use declaration::edit::Shape;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The URL of the form.
 pub const PATH: &str = "/console/configuration/adopt";
@@ -25,7 +25,7 @@ pub struct AdoptionForm {
 }
 
 /// Renders the form. `problem` is the error of the previous submission.
-pub fn form_page(frame: &Frame, node: &str, sent: &AdoptionForm, problem: Option<&Problem>) -> Markup {
+pub fn form_page(frame: &Frame, node: &str, sent: &AdoptionForm, problem: Option<&Problem>) -> Html {
     let field = |key: &str, shape, value: &String, help: &str| Field {
         key: key.to_owned(),
         shape,
@@ -68,7 +68,7 @@ pub fn form_page(frame: &Frame, node: &str, sent: &AdoptionForm, problem: Option
 }
 
 /// Renders the proposed `group`, and the editor with the configuration `text` and that group.
-pub fn proposal_page(frame: &Frame, text: &str, group: &str, revision: u64) -> Markup {
+pub fn proposal_page(frame: &Frame, text: &str, group: &str, revision: u64) -> Html {
     let proposal = html! {
         p { "Nothing has changed yet. The group is at the end of the text below. Read its comments, and edit it there." }
         pre { (group.trim_start()) }

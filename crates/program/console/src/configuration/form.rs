@@ -7,13 +7,13 @@ use crate::marks::Mark;
 use api::{Diagnostic, Problem};
 use declaration::edit::Shape;
 use declaration::merge::Merged;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The number of fields that are always visible. Further fields are collapsed unless they are required or set.
 const ALWAYS_VISIBLE_FIELDS: usize = 4;
 
 /// Renders the first step of adding a resource: choosing its type. `installed` lists the types on the nodes.
-pub fn type_choice_page(frame: &Frame, group: &str, installed: &[String]) -> Markup {
+pub fn type_choice_page(frame: &Frame, group: &str, installed: &[String]) -> Html {
     let built_in = declaration::types().iter().map(|kind| {
         let query = [("section", "resource"), ("group", group), ("type", kind.name)];
         vec![
@@ -45,7 +45,7 @@ pub fn section_form(
     fields: &[Field],
     revision: u64,
     problem: Option<&Problem>,
-) -> Markup {
+) -> Html {
     let Target { group, name, kind, .. } = target;
     let title = match (target.section, target.is_new()) {
         (SectionKind::Cluster, _) => "Cluster settings".to_owned(),
@@ -81,7 +81,7 @@ pub fn section_form(
     frame.static_page(Some(Section::Configuration), &title, &main)
 }
 
-pub(super) fn input(index: usize, field: &Field) -> Markup {
+pub(super) fn input(index: usize, field: &Field) -> Html {
     let Field { key, value, is_required, .. } = field;
     let (id, help) = (format!("field-{index}"), format!("help-{index}"));
     html! {
@@ -106,12 +106,12 @@ pub(super) fn input(index: usize, field: &Field) -> Markup {
 }
 
 /// Renders the form that edits the cluster configuration as text.
-pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Problem>) -> Markup {
+pub fn text_form(frame: &Frame, text: &str, revision: u64, problem: Option<&Problem>) -> Html {
     text_editor(frame, text, revision, &submission_errors(problem))
 }
 
 /// Renders the text editor after an edit could only partly be merged into the current version.
-pub fn conflict_form(frame: &Frame, merged: &Merged, revision: u64) -> Markup {
+pub fn conflict_form(frame: &Frame, merged: &Merged, revision: u64) -> Html {
     let explanation = "The text below is the current version with the rest of your change. The following parts of your \
                        change are not in it. Add them again if they still apply.";
     let notices = html! {
@@ -127,7 +127,7 @@ pub fn conflict_form(frame: &Frame, merged: &Merged, revision: u64) -> Markup {
     text_editor(frame, &merged.text, revision, &notices)
 }
 
-pub(super) fn text_editor(frame: &Frame, text: &str, revision: u64, notices: &Markup) -> Markup {
+pub(super) fn text_editor(frame: &Frame, text: &str, revision: u64, notices: &Html) -> Html {
     let main = html! {
         h1 { label for="text" { "Cluster configuration" } }
         p .lead { "This is the text that " code { "steadfast export" } " prints." }
@@ -145,7 +145,7 @@ pub(super) fn text_editor(frame: &Frame, text: &str, revision: u64, notices: &Ma
     frame.static_page(Some(Section::Configuration), "Cluster configuration", &main)
 }
 
-pub(super) fn submission_errors(problem: Option<&Problem>) -> Markup {
+pub(super) fn submission_errors(problem: Option<&Problem>) -> Html {
     html! { @match problem {
         Some(problem) if problem.diagnostics.is_empty() => (refusal_notice(problem)),
         Some(problem) => div role="alert" { (diagnostics(Mark::Bad, &problem.diagnostics)) },
@@ -154,7 +154,7 @@ pub(super) fn submission_errors(problem: Option<&Problem>) -> Markup {
 }
 
 /// Renders up to 20 errors or warnings, each with its source line.
-pub(super) fn diagnostics(mark: Mark, all: &[Diagnostic]) -> Markup {
+pub(super) fn diagnostics(mark: Mark, all: &[Diagnostic]) -> Html {
     html! { @for diagnostic in all.iter().take(20) {
         @let suggestion = diagnostic.suggestion.as_ref().map(|text| format!("\nSuggestion: {text}")).unwrap_or_default();
         (notice(mark, &diagnostic.message, &format!("Line {}: `{}`{suggestion}", diagnostic.line, diagnostic.source_line), &html! {}))

@@ -4,7 +4,7 @@ use super::form::diagnostics;
 use crate::frame::{Frame, Section, card, notice};
 use crate::marks::Mark;
 use api::{ApplyResponse, GroupEffect};
-use maud::{Markup, html};
+use maud::{Html, html};
 use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub enum AfterApply {
 }
 
 /// Renders the review page.
-pub fn page(frame: &Frame, review: &Review) -> Markup {
+pub fn page(frame: &Frame, review: &Review) -> Html {
     let response = &review.response;
     let is_touched = |group: &String| review.effects.iter().any(|effect| effect.group == *group);
     let is_at_risk =
@@ -79,12 +79,12 @@ pub fn page(frame: &Frame, review: &Review) -> Markup {
     frame.static_page(Some(Section::Configuration), "Review", &main)
 }
 
-fn reapplied_notice() -> Markup {
+fn reapplied_notice() -> Html {
     let text = "Nothing has been applied yet. The diff shows your change against the current version.";
     html! { div role="alert" { (notice(Mark::Warning, "The cluster changed in the meantime.", text, &html! {})) } }
 }
 
-fn after_apply_choice(chosen: AfterApply) -> Markup {
+fn after_apply_choice(chosen: AfterApply) -> Html {
     html! {
         label {
             "Afterwards "
@@ -97,7 +97,7 @@ fn after_apply_choice(chosen: AfterApply) -> Markup {
     }
 }
 
-pub(super) fn render_diff(before: &str, after: &str) -> Markup {
+pub(super) fn render_diff(before: &str, after: &str) -> Html {
     let diff = TextDiff::configure().timeout(Duration::from_secs(1)).diff_lines(before, after);
     html! { @for hunk in diff.grouped_ops(3) {
         pre .diff { @for change in hunk.iter().flat_map(|operation| diff.iter_changes(operation)) {

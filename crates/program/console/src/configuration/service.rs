@@ -5,7 +5,7 @@ use super::form::{input, submission_errors};
 use crate::frame::{Frame, Section, card, table};
 use api::Problem;
 use declaration::edit::{self, Document, Shape};
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::GroupName;
 use model::desired::ClusterSpec;
 use std::collections::BTreeMap;
@@ -223,7 +223,7 @@ static SERVICES: [Service; 9] = [
 ];
 
 /// Renders the list of services.
-pub fn choice_page(frame: &Frame) -> Markup {
+pub fn choice_page(frame: &Frame) -> Html {
     let row = |service: &Service| {
         vec![html! { a href={ (PATH) "/" (service.name) } { (service.title) } }, html! { (service.summary) }]
     };
@@ -279,7 +279,7 @@ impl Service {
         frame: &Frame,
         sent: &BTreeMap<String, String>,
         problem: Option<&Problem>,
-    ) -> Markup {
+    ) -> Html {
         let title = format!("New service: {}", self.title);
         let [configuration, script] = self.files;
         let instructions: String =

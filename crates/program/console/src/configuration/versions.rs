@@ -4,11 +4,11 @@ use super::review::render_diff;
 use crate::formatting::{date_and_time, render_inline_code};
 use crate::frame::{Frame, Section, card, table};
 use api::{ChangeResult, ConfigVersionInfo};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const PATH: &str = "/console/configuration/versions";
 
-fn rollback_button(frame: &Frame, info: &ConfigVersionInfo) -> Markup {
+fn rollback_button(frame: &Frame, info: &ConfigVersionInfo) -> Html {
     html! {
         @if frame.has_quorum && !info.current {
             a .button href={ (PATH) "/" (info.version) "/rollback" } { "Roll back to version " (info.version) "…" }
@@ -16,12 +16,12 @@ fn rollback_button(frame: &Frame, info: &ConfigVersionInfo) -> Markup {
     }
 }
 
-fn change_time(info: &ConfigVersionInfo) -> Markup {
+fn change_time(info: &ConfigVersionInfo) -> Html {
     html! { @if let Some(time) = &info.time { (date_and_time(time)) } }
 }
 
 /// Renders the list of versions, which are given oldest first.
-pub fn list_page(frame: &Frame, versions: &[ConfigVersionInfo]) -> Markup {
+pub fn list_page(frame: &Frame, versions: &[ConfigVersionInfo]) -> Html {
     let row = |info: &ConfigVersionInfo| {
         vec![
             html! {
@@ -44,7 +44,7 @@ pub fn list_page(frame: &Frame, versions: &[ConfigVersionInfo]) -> Markup {
 }
 
 /// Renders one version. `previous` is the text of the version before it, if that is retained.
-pub fn version_page(frame: &Frame, info: &ConfigVersionInfo, previous: Option<&str>, text: &str) -> Markup {
+pub fn version_page(frame: &Frame, info: &ConfigVersionInfo, previous: Option<&str>, text: &str) -> Html {
     let title = format!("Configuration version {}", info.version);
     let main = html! {
         h1 { (title) }
@@ -60,7 +60,7 @@ pub fn version_page(frame: &Frame, info: &ConfigVersionInfo, previous: Option<&s
 }
 
 /// Renders the result of waiting for a change.
-pub fn result_page(frame: &Frame, result: &ChangeResult) -> Markup {
+pub fn result_page(frame: &Frame, result: &ChangeResult) -> Html {
     let main = html! {
         h1 { "Configuration " (result.headline()) "." }
         ul { @for line in result.details() { li { (render_inline_code(&line)) } } }

@@ -35,7 +35,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use console::frame::Frame;
-use console::{Markup, Snapshot};
+use console::{Html, Snapshot};
 use model::stored::Role;
 use node_data::clock;
 use node_runtime::member::LocalMember;
@@ -107,7 +107,7 @@ fn redirect(to: &str) -> Response {
 }
 
 /// Builds an HTML response with the security headers that every page has.
-fn html(status: StatusCode, page: Markup) -> Response {
+fn html(status: StatusCode, page: Html) -> Response {
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
         (CONTENT_SECURITY_POLICY, CSP),
@@ -243,7 +243,7 @@ impl Visitor {
     /// Renders a page from the current snapshot, off the heartbeat thread.
     async fn render(
         &self,
-        page: impl FnOnce(&Frame, &Snapshot) -> Result<Markup, Problem> + Send + 'static,
+        page: impl FnOnce(&Frame, &Snapshot) -> Result<Html, Problem> + Send + 'static,
     ) -> Page {
         let (snapshot, frame) = (self.watcher.snapshot().await?, self.frame());
         Ok(html(StatusCode::OK, compute::run_short(move || page(&frame, &snapshot)).await??))
