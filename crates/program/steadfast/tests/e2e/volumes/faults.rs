@@ -233,8 +233,9 @@ fn volume_notices_an_unusable_mount_and_backing_files_that_reappear() {
     wait_until_green(n1);
 
     n2.sh(&format!("mv {VOLUME_DIR}/*.img /root"));
+    // The node deletes the whole directory before it creates the new replica.
     wait_for_status(n1, "the replica is created again", |_| {
-        n2.sh(&format!("ls {VOLUME_DIR}")).contains("metadata.img")
+        n2.sh(&format!("ls {VOLUME_DIR} || true")).contains("metadata.img")
     });
     wait_until_green(n1);
     let acknowledged = read_acknowledged(n1);
