@@ -4,7 +4,7 @@ use super::{SERVER_NAME, TlsError};
 use model::{ClusterId, ClusterName, CredentialName, NodeName, Secret};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
 };
 use std::time::Duration;
 
@@ -34,9 +34,14 @@ impl CertificateAndKey {
     }
 }
 
+/// The curve is explicit, because rcgen defaults to P-384, whose handshakes are too slow for the timeouts of Raft messages.
+fn generate_key_pair() -> Result<KeyPair, TlsError> {
+    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
+}
+
 /// Creates a CA for a cluster.
 pub fn create_ca(cluster: &ClusterName) -> Result<CertificateAndKey, TlsError> {
-    let key = KeyPair::generate()?;
+    let key = generate_key_pair()?;
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = subject_name(cluster.as_str(), "cluster authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -47,7 +52,7 @@ pub fn create_ca(cluster: &ClusterName) -> Result<CertificateAndKey, TlsError> {
 
 /// Generates a private key.
 pub fn generate_key() -> Result<Secret, TlsError> {
-    Ok(Secret::new(KeyPair::generate()?.serialize_pem()))
+    Ok(Secret::new(generate_key_pair()?.serialize_pem()))
 }
 
 /// Creates a self-signed certificate for `key`. A node presents it until it becomes a member.
@@ -111,7 +116,7 @@ pub fn issue_own(ca: &CertificateAndKey, node: &NodeName, key: &Secret) -> Resul
 
 /// Generates a key and issues a client certificate for it.
 pub fn issue_client(ca: &CertificateAndKey, name: &CredentialName) -> Result<CertificateAndKey, TlsError> {
-    let key = KeyPair::generate()?;
+    let key = generate_key_pair()?;
     let mut params = CertificateParams::new(Vec::new())?;
     params.distinguished_name = subject_name(name.as_str(), UNIT_CLIENT);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -126,7 +131,7 @@ pub fn issue_console(
     now: model::Timestamp,
 ) -> Result<CertificateAndKey, TlsError> {
     const DAY: Duration = Duration::from_secs(86_400);
-    let key = KeyPair::generate()?;
+    let key = generate_key_pair()?;
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = subject_name(node.as_str(), "web console");
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -146,4 +151,22 @@ fn sign(
     let ca_key = KeyPair::from_pem(ca.key.expose_secret())?;
     let issuer = Issuer::from_ca_cert_pem(&ca.certificate, ca_key)?;
     Ok(params.signed_by(public_key, &issuer)?.pem())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_generated_key_is_on_the_curve_p256() {
+        let node = "n1".parse().unwrap();
+        let ca = create_ca(&"shop".parse().unwrap()).unwrap();
+        let client = issue_client(&ca, &"backup".parse().unwrap()).unwrap();
+        let console =
+            issue_console(&ca, &node, vec!["n1".to_owned()], model::Timestamp::from_unix_ms(1 << 40))
+                .unwrap();
+        for key in [ca.key, client.key, console.key, generate_key().unwrap()] {
+            assert_eq!(KeyPair::from_pem(key.expose_secret()).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
+        }
+    }
 }

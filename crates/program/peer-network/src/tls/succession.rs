@@ -56,7 +56,7 @@ fn verify_link(link: &CertificateDer, former: &CertificateDer, successor: &Certi
 
 #[cfg(test)]
 mod tests {
-    use super::super::authority::{CertificateAndKey, generate_self_signed};
+    use super::super::authority::{CertificateAndKey, generate_self_signed, self_signed};
     use super::super::{parse_certificate, parse_chain};
     use super::*;
 
@@ -84,6 +84,16 @@ mod tests {
         chain.insert(1, parse_certificate(&generate().certificate).unwrap());
         assert!(predecessors(&chain).eq(expected), "a server also presents its CA");
         assert_eq!(predecessors(&[]).count(), 0);
+    }
+
+    #[test]
+    fn key_on_another_curve_has_a_successor() {
+        let key = model::Secret::new(
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap().serialize_pem(),
+        );
+        let old = CertificateAndKey { certificate: self_signed(&key, &"n1".parse().unwrap()).unwrap(), key };
+        let chain = parse_chain(&succeed(&old).certificate).unwrap();
+        assert!(predecessors(&chain).eq([fingerprint_of(&old)]));
     }
 
     #[test]

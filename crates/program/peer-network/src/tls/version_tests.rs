@@ -1,9 +1,9 @@
-//! The program contains TLS 1.2 for object stores. The cluster's own connections must not negotiate it.
+//! What the cluster's own connections negotiate. The program contains TLS 1.2 only for object stores.
 
 use super::verify::{Pin, PinVerifier};
 use super::{authority, connect, crypto_provider, parse_certificate, parse_private_key, serve, sha256};
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, NamedGroup, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -19,12 +19,13 @@ fn pin(ca: &str) -> Pin {
     Pin::Authority(sha256(&parse_certificate(ca).unwrap()))
 }
 
-/// Runs a handshake in memory, and returns the server's error if it fails.
-async fn handshake(client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Result<(), String> {
+/// Runs a handshake in memory, and returns the group of its key exchange, or the server's error.
+async fn handshake(client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Result<NamedGroup, String> {
     let (near, far) = tokio::io::duplex(64 << 10);
     let connected = TlsConnector::from(client).connect(super::SERVER_NAME.try_into().unwrap(), near);
     let (_client, accepted) = tokio::join!(connected, TlsAcceptor::from(server).accept(far));
-    accepted.map(drop).map_err(|error| error.to_string())
+    let accepted = accepted.map_err(|error| error.to_string())?;
+    Ok(accepted.get_ref().1.negotiated_key_exchange_group().unwrap().name())
 }
 
 #[tokio::test]
@@ -40,7 +41,7 @@ async fn cluster_servers_reject_tls_1_2() {
     let console = format!("{}{ca}{}", node.certificate, node.key.expose_secret());
     let (member, console) =
         (serve::member_config(&node.certificate, &node.key, &ca), serve::console_config(&console, &ca));
-    assert_eq!(handshake(client(&TLS13), member.as_ref().unwrap().clone()).await, Ok(()));
+    assert_eq!(handshake(client(&TLS13), member.as_ref().unwrap().clone()).await, Ok(NamedGroup::X25519));
     for server in [member, console, serve::non_member_config(&node.certificate, &node.key)] {
         let error = handshake(client(&TLS12), server.unwrap()).await.unwrap_err();
         assert!(error.contains("peer is incompatible"), "{error}");
@@ -60,7 +61,7 @@ async fn cluster_clients_do_not_offer_tls_1_2() {
     };
     for client in [connect::member_config(&node.certificate, &node.key), connect::pinned_config(pin(&ca))] {
         let client = client.unwrap();
-        assert_eq!(handshake(client.clone(), server(&TLS13)).await, Ok(()));
+        assert_eq!(handshake(client.clone(), server(&TLS13)).await, Ok(NamedGroup::X25519));
         let error = handshake(client, server(&TLS12)).await.unwrap_err();
         assert!(error.contains("peer is incompatible"), "{error}");
     }
