@@ -151,7 +151,7 @@ impl Driver {
         self.hand_over_wal(deadline).await
     }
 
-    /// Called after the resource has stopped. Errors are ignored, because a failed disk must not delay a failover.
+    /// Called after the resource has stopped. Errors do not fail the stop, because a failed disk must not delay a failover.
     pub(super) async fn clean_up(mut self) {
         self.forget_server();
         self.announce_serving(Serving::Unknown);
@@ -160,7 +160,16 @@ impl Driver {
             data_dir::mark_standby(dir)?;
             received.map_or(Ok(()), |offset| received_end::save_offset(dir, offset))
         };
-        drop(timeout(CLEAN_UP_TIMEOUT, self.server.host.with_data_dir(write)).await);
+        let written = timeout(CLEAN_UP_TIMEOUT, self.server.host.with_data_dir(write)).await;
+        if let Err(failure) = written.unwrap_or_else(|_| Err(failed("the write timed out")))
+            && received.is_some()
+        {
+            tracing::warn!(
+                id = %self.server.spec.id,
+                "cannot save the received WAL position, so the next start cannot detect damaged WAL: {}",
+                failure.text
+            );
+        }
         drop(std::fs::remove_dir_all(&self.server.host.files_dir));
     }
 
@@ -504,6 +513,7 @@ async fn inspect_database(
     let config_dir = server.host.config_dir().to_owned();
     let restore = server.host.with_data_dir(move |dir| restore::find_request(dir, &config_dir)).await?;
     let received_end = server.host.with_data_dir(received_end::read_offset).await?;
+    let received_end = received_end.transpose().map_err(|damaged| failed(damaged.to_string()))?;
     let mut adoption_obstacle = None;
     if restore.is_none() && server.outside_source(view).is_none() {
         archive::announce_final_progress(server, view, &control).await;

@@ -5,6 +5,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{} contains no WAL position; remove it to skip the check for damaged WAL", .0.display())]
+pub(super) struct DamagedFile(PathBuf);
+
 fn file_path(dir: &Path) -> PathBuf {
     dir.join("steadfast.received-end")
 }
@@ -17,14 +21,11 @@ pub(super) fn save_offset(dir: &Path, offset: u64) -> io::Result<()> {
     file_store::write_atomic(&file_path(dir), format!("{offset}\n").as_bytes())
 }
 
-pub(super) fn read_offset(dir: &Path) -> io::Result<Option<u64>> {
+/// `None` if no position was saved.
+pub(super) fn read_offset(dir: &Path) -> io::Result<Option<Result<u64, DamagedFile>>> {
     let path = file_path(dir);
-    let Some(bytes) = optional_fs::read_bytes(&path)? else { return Ok(None) };
-    String::from_utf8_lossy(&bytes).trim_end().parse().map(Some).map_err(|_| {
-        let path = path.display();
-        let problem = format!("{path} contains no WAL position; remove it to skip the check for damaged WAL");
-        io::Error::new(io::ErrorKind::InvalidData, problem)
-    })
+    let saved = optional_fs::read_bytes(&path)?;
+    Ok(saved.map(|bytes| String::from_utf8_lossy(&bytes).trim_end().parse().map_err(|_| DamagedFile(path))))
 }
 
 pub(super) fn remove_offset(dir: &Path) -> io::Result<()> {
@@ -44,7 +45,7 @@ mod tests {
         assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
         fs::write(dir.join("PG_VERSION"), "15").unwrap();
         save_offset(dir, u64::MAX).unwrap();
-        assert_eq!(read_offset(dir).unwrap(), Some(u64::MAX));
+        assert_eq!(read_offset(dir).unwrap(), Some(Ok(u64::MAX)));
         remove_offset(dir).unwrap();
         assert_eq!(read_offset(dir).unwrap(), None);
     }
@@ -54,7 +55,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for content in [&b""[..], b"\0\0", b"\xff", b"-1", b"18446744073709551616"] {
             fs::write(file_path(dir.path()), content).unwrap();
-            let error = read_offset(dir.path()).unwrap_err().to_string();
+            let error = read_offset(dir.path()).unwrap().unwrap().unwrap_err().to_string();
             assert!(error.contains("steadfast.received-end contains no WAL position; remove it"), "{error}");
         }
     }

@@ -128,6 +128,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn start_removes_the_saved_wal_position() {
+        let temporary = tempfile::tempdir().unwrap();
+        let dir = temporary.path();
+        std::fs::create_dir(dir.join("pg_wal")).unwrap();
+        std::fs::write(dir.join("PG_VERSION"), "15").unwrap();
+        received_end::save_offset(dir, 7).unwrap();
+        assert_eq!(received_end::read_offset(dir).unwrap(), Some(Ok(7)));
+        prepare_data_dir(dir, dir, StartMode::Standby).unwrap();
+        assert_eq!(received_end::read_offset(dir).unwrap(), None);
+    }
+
+    #[test]
     fn cause_is_found_before_many_refused_connections() {
         let refusals = "FATAL:  the database system is starting up\n".repeat(500);
         assert_eq!(find_start_error(&format!("PANIC:  no checkpoint\n{refusals}")), "no checkpoint");
