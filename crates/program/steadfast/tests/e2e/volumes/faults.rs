@@ -171,19 +171,15 @@ fn volume_promotes_a_differing_replica_only_with_consent_and_reports_that_it_was
     );
     let acknowledged = read_acknowledged(n1);
     n1.sh("systemctl stop steadfast");
-    let promote_with_consent = || {
-        wait_for_alarm(n2, "is degraded: no instance is promoted");
-        n2.ok("group promote app --on n2 --accept-data-loss");
-        wait_until_serving(n2);
-    };
-    promote_with_consent();
+    wait_for_alarm(n2, "no instance is promoted");
+    n2.ok("group promote app --on n2 --accept-data-loss");
+    wait_until_serving(n2);
     assert_records(n2, &acknowledged);
 
-    // The consent covers one promotion.
-    let acknowledged = read_acknowledged(n2);
-    n2.sh("systemctl stop steadfast; systemctl start steadfast");
-    promote_with_consent();
-    assert_records(n2, &acknowledged);
+    // A restart needs no new consent.
+    n2.sh("systemctl stop steadfast; if mountpoint -q /srv/data; then exit 1; fi; systemctl start steadfast");
+    wait_until_serving(n2);
+    assert_records(n2, &read_acknowledged(n2));
 
     n1.sh("systemctl start steadfast");
     wait_for_alarm(n2, "a resynchronization has overwritten blocks");

@@ -70,7 +70,12 @@ impl Reporter<'_> {
                 ReplicationState::Recovering
             }
             _ if status.disk == Disk::Inconsistent => ReplicationState::Blocked,
-            _ if self.found.state.integrity == Integrity::Differing => ReplicationState::Idle,
+            // The latest primary has already had the consent, and may have the only copy of later writes.
+            _ if self.found.state.integrity == Integrity::Differing
+                && record.primary != Some(self.view.me) =>
+            {
+                ReplicationState::Idle
+            }
             _ if record.identity.is_none() || !self.found.is_promotable() => ReplicationState::Idle,
             _ => of_drbd,
         })
