@@ -52,7 +52,7 @@ pub(super) fn config(ca_pem: &str, auth: &Auth) -> Result<Arc<ClientConfig>, Cre
     for certificate in parse_certificates(ca_pem).map_err(CredentialError::Authority)? {
         roots.add(certificate).map_err(|error| CredentialError::Authority(error.to_string()))?;
     }
-    let provider = tls_provider::crypto_provider();
+    let provider = tls_provider::cluster_client_provider();
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(CredentialError::Tls)?

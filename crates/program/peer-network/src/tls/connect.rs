@@ -1,7 +1,7 @@
 //! The client side of TLS.
 
 use super::verify::{Pin, PinVerifier};
-use super::{TlsError, crypto_provider, parse_chain, parse_private_key};
+use super::{TlsError, parse_chain, parse_private_key};
 use crate::network::{Network, Stream};
 use model::{Endpoint, Secret};
 use rustls::client::{Resumption, WantsClientCert};
@@ -28,7 +28,7 @@ pub fn pinned_config(pin: Pin) -> Result<Arc<ClientConfig>, TlsError> {
 }
 
 fn builder(pin: Pin) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
-    Ok(ClientConfig::builder_with_provider(crypto_provider())
+    Ok(ClientConfig::builder_with_provider(tls_provider::cluster_client_provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(PinVerifier::new(pin))))

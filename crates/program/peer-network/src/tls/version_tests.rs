@@ -41,7 +41,7 @@ async fn cluster_servers_reject_tls_1_2() {
     let console = format!("{}{ca}{}", node.certificate, node.key.expose_secret());
     let (member, console) =
         (serve::member_config(&node.certificate, &node.key, &ca), serve::console_config(&console, &ca));
-    assert_eq!(handshake(client(&TLS13), member.as_ref().unwrap().clone()).await, Ok(NamedGroup::X25519));
+    assert_eq!(handshake(client(&TLS13), member.as_ref().unwrap().clone()).await, Ok(NamedGroup::secp384r1));
     for server in [member, console, serve::non_member_config(&node.certificate, &node.key)] {
         let error = handshake(client(&TLS12), server.unwrap()).await.unwrap_err();
         assert!(error.contains("peer is incompatible"), "{error}");
@@ -49,7 +49,7 @@ async fn cluster_servers_reject_tls_1_2() {
 }
 
 #[tokio::test]
-async fn cluster_clients_do_not_offer_tls_1_2() {
+async fn cluster_clients_offer_neither_tls_1_2_nor_p384() {
     let (node, ca) = node_and_ca();
     let server = |version: &'static SupportedProtocolVersion| {
         let builder = ServerConfig::builder_with_provider(crypto_provider())
