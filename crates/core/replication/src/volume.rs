@@ -44,7 +44,7 @@ pub enum Integrity {
     /// No difference is known.
     #[default]
     Intact,
-    /// Blocks differ from those of the primary. Either copy may be damaged, so only consent promotes this one.
+    /// Blocks differ from those of the primary. Either copy may be damaged.
     Differing,
     /// A resynchronization has since made the copies equal, and may have spread the damage.
     Overwritten,
@@ -71,6 +71,13 @@ impl Integrity {
             (Self::Differing, Comparison::Unmarked) => Self::Overwritten,
             (_, Comparison::Marked | Comparison::Unmarked) => self,
         }
+    }
+
+    /// Whether the replica on `node` is promoted only with an administrator's consent.
+    ///
+    /// The latest primary is exempt: the service has run on its data, and it may have the only copy of later writes.
+    pub fn requires_consent(self, record: &ReplicaRecord, node: NodeId) -> bool {
+        self == Self::Differing && record.primary != Some(node)
     }
 }
 
@@ -214,5 +221,17 @@ mod tests {
         assert_eq!(after(Role::Secondary, &[Marked, Unmarked, Verified]), Integrity::Intact);
         assert_eq!(after(Role::Primary, &[Marked]), Integrity::Intact);
         assert_eq!(Integrity::Differing.advance(Role::Primary, Unmarked), Integrity::Overwritten);
+    }
+
+    #[test]
+    fn differing_replica_requires_consent_unless_it_is_the_latest_primary() {
+        let (me, peer) = (NodeId(1), NodeId(2));
+        let record = |primary| ReplicaRecord { primary, ..ReplicaRecord::default() };
+        assert!(Integrity::Differing.requires_consent(&record(Some(peer)), me));
+        assert!(Integrity::Differing.requires_consent(&record(None), me));
+        assert!(!Integrity::Differing.requires_consent(&record(Some(me)), me));
+        for integrity in [Integrity::Intact, Integrity::Overwritten] {
+            assert!(!integrity.requires_consent(&record(Some(peer)), me));
+        }
     }
 }

@@ -70,12 +70,7 @@ impl Reporter<'_> {
                 ReplicationState::Recovering
             }
             _ if status.disk == Disk::Inconsistent => ReplicationState::Blocked,
-            // The latest primary has already had the consent, and may have the only copy of later writes.
-            _ if self.found.state.integrity == Integrity::Differing
-                && record.primary != Some(self.view.me) =>
-            {
-                ReplicationState::Idle
-            }
+            _ if self.found.state.integrity.requires_consent(record, self.view.me) => ReplicationState::Idle,
             _ if record.identity.is_none() || !self.found.is_promotable() => ReplicationState::Idle,
             _ => of_drbd,
         })
