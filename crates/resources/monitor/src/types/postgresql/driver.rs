@@ -166,7 +166,8 @@ impl Driver {
         {
             tracing::warn!(
                 id = %self.server.spec.id,
-                "cannot save the received WAL position, so the next start cannot detect damaged WAL: {}",
+                "cannot save the received WAL position, so the next start may not detect damaged WAL: {}; check the free space \
+                 and the disk of the data directory with `df` and `dmesg`",
                 failure.text
             );
         }
