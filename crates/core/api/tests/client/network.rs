@@ -4,8 +4,8 @@ use crate::server::{json_response, serve_on_port};
 use api::client::{Auth, Client, ClientError, CredentialError, SERVER_NAME};
 use model::{Endpoint, Secret};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
-use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
+use rustls::{NamedGroup, ServerConfig};
 use std::sync::Arc;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
@@ -134,6 +134,27 @@ async fn tls_1_2_server_is_rejected() {
     let error = client(&[address], &ca, token()).export().await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     assert!(!requests.lock().unwrap().concat().contains("hunter2"), "the token must not be sent");
+}
+
+/// A server would select that group, whose handshake is several times slower.
+#[tokio::test]
+async fn client_does_not_offer_p384() {
+    let ca = new_ca();
+    let (certificate, key) = issue_certificate(&ca, &node_params(SERVER_NAME));
+    for (group, is_offered) in [(NamedGroup::X25519, true), (NamedGroup::secp384r1, false)] {
+        let mut provider = Arc::unwrap_or_clone(tls_provider::crypto_provider());
+        provider.kx_groups.retain(|candidate| candidate.name() == group);
+        let config = ServerConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(
+                vec![certificate.der().clone()],
+                PrivateKeyDer::try_from(key.serialize_der()).unwrap(),
+            );
+        let (address, _) = serve_on_port(Some(config.unwrap()), export_response());
+        assert_eq!(client(&[address], &ca, token()).export().await.is_ok(), is_offered, "{group:?}");
+    }
 }
 
 #[tokio::test]

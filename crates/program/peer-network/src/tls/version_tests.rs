@@ -2,6 +2,7 @@
 
 use super::verify::{Pin, PinVerifier};
 use super::{authority, connect, crypto_provider, parse_certificate, parse_private_key, serve, sha256};
+use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, NamedGroup, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
@@ -28,23 +29,46 @@ async fn handshake(client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Resu
     Ok(accepted.get_ref().1.negotiated_key_exchange_group().unwrap().name())
 }
 
+/// The configurations for members, for the console and for a node that has not joined, and the certificate of their CA.
+fn cluster_servers() -> ([Arc<ServerConfig>; 3], String) {
+    let (node, ca) = node_and_ca();
+    let console = format!("{}{ca}{}", node.certificate, node.key.expose_secret());
+    let servers = [
+        serve::member_config(&node.certificate, &node.key, &ca),
+        serve::console_config(&console, &ca),
+        serve::non_member_config(&node.certificate, &node.key),
+    ];
+    (servers.map(Result::unwrap), ca)
+}
+
+/// The client of another program.
+fn foreign_client(
+    provider: Arc<CryptoProvider>,
+    version: &'static SupportedProtocolVersion,
+    ca: &str,
+) -> Arc<ClientConfig> {
+    let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
+    let verifier = Arc::new(PinVerifier::new(pin(ca)));
+    Arc::new(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
 #[tokio::test]
 async fn cluster_servers_reject_tls_1_2() {
-    let (node, ca) = node_and_ca();
-    let client = |version: &'static SupportedProtocolVersion| {
-        let builder = ClientConfig::builder_with_provider(crypto_provider())
-            .with_protocol_versions(&[version])
-            .unwrap();
-        let verifier = Arc::new(PinVerifier::new(pin(&ca)));
-        Arc::new(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
-    };
-    let console = format!("{}{ca}{}", node.certificate, node.key.expose_secret());
-    let (member, console) =
-        (serve::member_config(&node.certificate, &node.key, &ca), serve::console_config(&console, &ca));
-    assert_eq!(handshake(client(&TLS13), member.as_ref().unwrap().clone()).await, Ok(NamedGroup::secp384r1));
-    for server in [member, console, serve::non_member_config(&node.certificate, &node.key)] {
-        let error = handshake(client(&TLS12), server.unwrap()).await.unwrap_err();
+    let (servers, ca) = cluster_servers();
+    for server in servers {
+        let error = handshake(foreign_client(crypto_provider(), &TLS12, &ca), server).await.unwrap_err();
         assert!(error.contains("peer is incompatible"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn member_and_console_accept_a_client_that_offers_only_p384() {
+    let ([member, console, _], ca) = cluster_servers();
+    let mut provider = Arc::unwrap_or_clone(crypto_provider());
+    provider.kx_groups.retain(|group| group.name() == NamedGroup::secp384r1);
+    let client = foreign_client(Arc::new(provider), &TLS13, &ca);
+    for server in [member, console] {
+        assert_eq!(handshake(client.clone(), server).await, Ok(NamedGroup::secp384r1));
     }
 }
 
