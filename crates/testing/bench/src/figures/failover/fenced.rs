@@ -12,9 +12,9 @@ use std::time::Duration;
 /// The maximum overhead of fencing, in addition to the run time of the agent.
 const LIMIT: Duration = Duration::from_millis(50);
 
-/// A fence agent that logs its start and end times in nanoseconds. The status stays off until `on`.
+/// A fence agent that logs its action, and its start and end times in nanoseconds. The status stays off until `on`.
 const AGENT: &str = r#"#!/bin/sh
-date +%s%N >> /steadfast/agent
+began=$(date +%s%N)
 while read -r line; do case $line in action=*) action=${line#action=};; esac; done
 code=0
 case $action in
@@ -22,7 +22,7 @@ off) touch /run/off;;
 on) rm -f /run/off;;
 status) if [ -e /run/off ]; then code=2; fi;;
 esac
-date +%s%N >> /steadfast/agent
+echo "$action $began $(date +%s%N)" >> /steadfast/agent
 exit $code
 "#;
 
@@ -52,7 +52,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     }
     let all = Sample::from(added);
     let note = format!(
-        "{:.0} to {:.0}, {} times; from the agent's first start to the group's, without the agent's time",
+        "{:.0} to {:.0}, {} times; from the agent's `off` to the group's start, without the agent's time",
         in_ms(all.minimum()),
         in_ms(all.maximum()),
         all.count()
@@ -61,7 +61,7 @@ pub(crate) async fn measure(place: &BenchSettings) -> Result<Vec<Figure>, BenchE
     Ok(vec![figure.against(Target::AtMost(in_ms(LIMIT))).note(note)])
 }
 
-/// Returns the time from the agent's first start to the group's start on the new owner, minus the agent's run time.
+/// Powers off an owner that is not the leader, and returns the overhead of its fence.
 async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, BenchError> {
     let leader = hosts.wait_until_stable().await?;
     let victim = hosts.another(leader, round);
@@ -76,17 +76,43 @@ async fn lose(hosts: &Hosts, round: usize) -> Result<Duration, BenchError> {
     hosts.host(victim).kill()?;
     wait_for_failover(hosts, victim).await?;
     pause().await;
-    let times = |index: usize, file: &str| -> Vec<u64> {
-        let text = hosts.read_file(index, &format!("/steadfast/{file}")).unwrap_or_default();
-        text.lines().filter_map(|line| line.parse().ok()).collect()
-    };
-    let started = (0..MEMBERS).find_map(|index| times(index, "started").first().copied()).unwrap_or_default();
-    let runs = times(leader, "agent");
-    let before = runs.as_chunks().0.iter().filter(|[_, ended]| *ended <= started);
-    let own: u64 = before.map(|[began, ended]| ended - began).sum();
-    let first = runs.first().copied().unwrap_or_default();
+    let read = |index, file| hosts.read_file(index, &format!("/steadfast/{file}")).unwrap_or_default();
+    let started = (0..MEMBERS).find_map(|index| read(index, "started").trim().parse().ok());
+    let log = read(leader, "agent");
+    let overhead = started.and_then(|started| compute_overhead(&log, started));
     hosts.lab().heal()?;
     hosts.host(victim).start()?;
     hosts.start(victim)?;
-    Ok(Duration::from_nanos(started.saturating_sub(first + own)))
+    overhead.ok_or_else(|| BenchError::Command {
+        command: "time the fence".to_owned(),
+        why: format!("no `off` precedes a start of the group; the agent logged {log:?}"),
+    })
+}
+
+/// The time from the start of the agent's `off` until the group's start at `started_ns`, minus the agent's run time.
+/// Earlier runs do not count, because the cluster also runs the agent to check the devices.
+fn compute_overhead(log: &str, started_ns: u64) -> Option<Duration> {
+    let runs = log.lines().filter_map(|line| {
+        let (action, times) = line.split_once(' ')?;
+        let (began, ended) = times.split_once(' ')?;
+        Some((action, began.parse::<u64>().ok()?..ended.parse().ok()?))
+    });
+    let fence: Vec<_> =
+        runs.skip_while(|(action, _)| *action != "off").filter(|(_, run)| run.end <= started_ns).collect();
+    let agent_ns: u64 = fence.iter().map(|(_, run)| run.end.saturating_sub(run.start)).sum();
+    let (_, off) = fence.first()?;
+    Some(Duration::from_nanos(started_ns.saturating_sub(off.start + agent_ns)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overhead_excludes_an_earlier_device_check_and_the_later_power_on() {
+        let log = "status 10 20\noff 1000 1010\nstatus 1020 1030\non 1200 1210\n";
+        assert_eq!(compute_overhead(log, 1100), Some(Duration::from_nanos(80)));
+        assert_eq!(compute_overhead(log, 900), None);
+        assert_eq!(compute_overhead("status 10 20\n", 1100), None);
+    }
 }
