@@ -1,12 +1,14 @@
-//! `examples/scheduled-job` and `examples/kubernetes-api`, on hosts that run systemd.
+//! `examples/scheduled-job`, `examples/kubernetes-api` and the example of `docs/ocf-agents.md`, on hosts that run systemd.
 
-// needs-packages-full: curl, haproxy, openssl, python3
+// needs-packages-full: curl, haproxy, nginx-light, openssl, python3, resource-agents
 
 use crate::e2e::cluster::{Node, eventually, wait_for};
 use crate::e2e::failover::online_on;
+use api::ProtectionState;
 use lab::Init;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples");
+const AGENTS_PAGE: &str = include_str!("../../../../../docs/ocf-agents.md");
 
 /// Runs `install.sh` with the hosts' addresses and directory of units, and returns the cluster configuration.
 fn install(node: Node<'_>, example: &str) -> String {
@@ -101,4 +103,27 @@ fn kubernetes_api_address_reaches_the_ready_servers_after_a_node_loss() {
     wait_for_servers(&[second]);
     third.sh("rm /run/not-ready");
     wait_for_servers(&[second, third]);
+}
+
+/// nginx has the distribution's configuration, and `apply` validates and drills the resource.
+#[test]
+#[ignore = "cargo xtask test --full"]
+fn nginx_agent_of_the_manual_is_accepted_and_survives_a_node_loss() {
+    let cluster = hosts!(4);
+    let [n1, n2, n3, client] = cluster.all();
+    let Some(()) = cluster.form_under_systemd(&[n1, n2, n3]) else { return };
+    let (text, _) = AGENTS_PAGE.split_once("```toml\n").unwrap().1.split_once("```").unwrap();
+    let applied = n1.run_with("apply --wait -f -", &text.replace("10.0.0.", "10.99.0.")).exited(0);
+    assert!(!applied.stderr.contains("warning"), "{applied:?}");
+    let is_served = || client.try_sh("curl -fsS -m 1 --noproxy '*' http://10.99.0.100/").code == Some(0);
+    eventually("the page is served", is_served);
+    let [first, second, _] = wait_for_owner([n1, n2, n3], "web");
+    second.ok("drill web");
+    second.until("a protected group without alarms", |status| {
+        let state = status.groups[0].protection.as_ref().map(|forecast| forecast.state);
+        state == Some(ProtectionState::Protected) && status.alarms.is_empty()
+    });
+
+    first.host().kill().unwrap();
+    eventually("another node serves the page", is_served);
 }

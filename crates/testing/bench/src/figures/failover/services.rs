@@ -26,7 +26,7 @@ pub(super) const SERVICES: [(&str, &str); 3] = [
     (
         "ocf:heartbeat:nginx",
         "type = \"ocf:heartbeat:nginx\"\n[group.resource.parameters]\nconfigfile = \"/srv/nginx.conf\"\n\
-         httpd = \"/usr/sbin/nginx\"\nport = 80\n",
+         httpd = \"/usr/sbin/nginx\"\nport = 80\nstatus10url = \"http://localhost/\"\n",
     ),
 ];
 
