@@ -38,6 +38,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before another attempt to open a database that could not be opened.
 const OPEN_RETRY_DELAY: Duration = Duration::from_secs(3);
 
+/// The longest wait for the first Raft status of an engine, which normally takes about a millisecond.
+const RAFT_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Starts and stops the database engine, and passes on its changes.
 pub struct EngineSupervisor {
     node: Arc<LocalMember>,
@@ -223,6 +226,8 @@ async fn start(
     let engine = Engine::start_with_leases(settings, store, executor, transport, sink, hooks).await?;
     engine.enable_keepalives(clock::random());
     engine.add_wrapping_key(store::engine::WrappingKey::derive(&identity.key));
+    // Requests would otherwise be refused for lack of quorum.
+    engine.wait_for_raft_status(RAFT_STATUS_TIMEOUT).await;
     if hold == ElectionHold::UntilUnopposed {
         vote_once_unopposed(supervisor, &engine);
     }

@@ -60,6 +60,16 @@ impl LocalMember {
         let has = leader.is_some() && present >= needed;
         Quorum { has, votes, needed, present, missing, leader: leader.filter(|_| has) }
     }
+
+    /// The quorum for the decision to refuse a request. Waits for a restart of the engine, during which no voter is known.
+    pub async fn quorum_after_restart(&self) -> Quorum {
+        let quorum = self.quorum();
+        if quorum.votes > 0 {
+            return quorum;
+        }
+        self.wait_for_engine_restart().await;
+        self.quorum()
+    }
 }
 
 impl LocalMember {

@@ -92,7 +92,7 @@ impl LocalMember {
         loop {
             self.wait_for_engine_restart().await;
             let engine = self.require_engine()?;
-            match self.find_leader(&proposal.actor, undecided)? {
+            match self.find_leader(&proposal.actor, undecided).await? {
                 Some(leader) if Some(leader) == self.id() => {
                     match self.propose_locally(&engine, proposal.clone()).await {
                         Ok(outcome) => return Ok(outcome),
@@ -132,8 +132,8 @@ impl LocalMember {
     ///
     /// A node that receives no heartbeats can still renew its lease over TCP, and then keeps running its groups. It
     /// must be able to record what happens to them, so its own writes go to the leader that grants the lease.
-    fn find_leader(&self, actor: &Actor, undecided: bool) -> Result<Option<NodeId>, WriteError> {
-        let quorum = self.quorum();
+    async fn find_leader(&self, actor: &Actor, undecided: bool) -> Result<Option<NodeId>, WriteError> {
+        let quorum = self.quorum_after_restart().await;
         if quorum.is_reachable() {
             return Ok(quorum.leader);
         }

@@ -28,7 +28,7 @@ pub async fn set(
 ) -> Result<(Revision, String), Problem> {
     let node = &tiebreaker.node;
     let state = node.state()?;
-    let place = new_location(node, &state, request)?;
+    let place = new_location(node, &state, request).await?;
     if is_fence(&place) {
         return set_fence(tiebreaker, actor, &state, place).await;
     }
@@ -94,7 +94,7 @@ async fn set_fence(
     Ok((written.revision, format!("the fence devices are now the tiebreaker{warning}")))
 }
 
-fn new_location(
+async fn new_location(
     node: &LocalMember,
     state: &ClusterState,
     request: &TiebreakerRequest,
@@ -110,7 +110,7 @@ fn new_location(
     }
     let credentials = request.credentials.as_deref().map(str::parse).transpose();
     let credentials = credentials.map_err(|error| invalid(&error))?;
-    let quorum = node.quorum();
+    let quorum = node.quorum_after_restart().await;
     let Some(cluster) = state.cluster.as_ref().filter(|_| quorum.has) else {
         return Err(node.no_quorum(&quorum, false));
     };

@@ -2,7 +2,7 @@
 
 use crate::e2e::cluster::eventually;
 use api::{NodeState, ProblemKind};
-use events::{QuorumLost, QuorumRegained};
+use events::{LeaderChanged, QuorumLost, QuorumRegained};
 
 #[test]
 #[ignore = "cargo xtask test"]
@@ -127,5 +127,28 @@ fn each_apply_sees_the_previous_one_on_any_node_and_during_a_change_of_profile()
             restarted.insert(node.name());
         }
         restarted.len() == nodes.len()
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn restart_of_the_database_engine_is_not_reported_as_a_loss_of_quorum() {
+    let cluster = in_process!(1);
+    let [node] = cluster.all();
+    let file =
+        |profile| format!("[cluster]\nname = \"shop\"\nprofile = \"{profile}\"\n[[group]]\nname = \"web\"\n");
+    let count_elections = || node.events_with_id(LeaderChanged::ENTRY.id).len();
+    node.apply(&file("default")).ok();
+    node.wait_for_event(LeaderChanged::ENTRY);
+    let earlier_elections = count_elections();
+    node.apply(&file("patient")).ok();
+    std::thread::scope(|scope| {
+        let restart = scope.spawn(|| eventually("an election", || count_elections() > earlier_elections));
+        // The restart takes only milliseconds, so there is no pause between the requests.
+        while !restart.is_finished() {
+            let response = node.request_locally("POST", "/v1/groups/web/move", r#"{"dry_run": true}"#);
+            // Once the group has an owner, it has no other node.
+            assert!(matches!(response.status, 200 | 409), "{response:?}");
+        }
     });
 }

@@ -50,6 +50,17 @@ async fn acknowledged_state_is_available_immediately_after_restart() {
 }
 
 #[tokio::test]
+async fn voters_are_known_after_a_restart_once_the_status_has_been_awaited() {
+    let fixture = new_fixture();
+    form_cluster(&fixture.path, &fixture.notices).await.shutdown().await;
+
+    let engine = start(&fixture.path, &fixture.notices).await;
+    engine.wait_for_raft_status(TEST_TIMEOUT).await;
+    assert_eq!(engine.raft_status().voters, [NODE].into());
+    engine.shutdown().await;
+}
+
+#[tokio::test]
 async fn copy_of_open_file_contains_all_acknowledged_writes() {
     let fixture = new_fixture();
     let engine = form_cluster(&fixture.path, &fixture.notices).await;

@@ -84,7 +84,7 @@ pub async fn relocate(
         return Ok(Json(Changed { revision: node.write(actor, command).await?.revision.0, text }));
     }
     // Check the quorum first. Otherwise the error would be that no other node can run the group, which hides the cause.
-    let quorum = node.quorum();
+    let quorum = node.quorum_after_restart().await;
     if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     }

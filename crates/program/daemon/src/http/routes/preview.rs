@@ -138,7 +138,7 @@ async fn other_effects(
     drained: &mut Vec<String>,
 ) -> Result<Vec<String>, ApiError> {
     let node = &api.node;
-    let (quorum, state) = (node.quorum(), node.state()?);
+    let (quorum, state) = (node.quorum_after_restart().await, node.state()?);
     let conflict = |text: String| Err(Problem::new(ProblemKind::Conflict, text).into());
     match intent.verb {
         _ if !quorum.is_reachable() => Err(node.no_quorum(&quorum, false).into()),

@@ -25,7 +25,7 @@ pub async fn promote(
     let node = &api.node;
     let (group, on) = (replicated_group(node, &name)?, &request.on);
     // Without quorum no instance is running, which would hide the cause.
-    let quorum = node.quorum();
+    let quorum = node.quorum_after_restart().await;
     if !quorum.is_reachable() {
         return Err(node.no_quorum(&quorum, false).into());
     }

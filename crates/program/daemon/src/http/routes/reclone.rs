@@ -23,7 +23,8 @@ pub(super) async fn reclone_replica(
     Body(RecloneRequest { on }): Body<RecloneRequest>,
 ) -> ApiResult<Changed> {
     let node = &api.node;
-    let (group, quorum, state) = (replicated_group(node, &name)?, node.quorum(), node.state()?);
+    let (group, quorum, state) =
+        (replicated_group(node, &name)?, node.quorum_after_restart().await, node.state()?);
     if !quorum.has {
         return Err(node.no_quorum(&quorum, false).into());
     } else if state.node_named(&on).is_none() {
