@@ -113,7 +113,11 @@ fn nginx_agent_of_the_manual_is_accepted_and_survives_a_node_loss() {
     let [n1, n2, n3, client] = cluster.all();
     let Some(()) = cluster.form_under_systemd(&[n1, n2, n3]) else { return };
     let (text, _) = AGENTS_PAGE.split_once("```toml\n").unwrap().1.split_once("```").unwrap();
-    let applied = n1.run_with("apply --wait -f -", &text.replace("10.0.0.", "10.99.0.")).exited(0);
+    let text = text.replace("10.0.0.", "10.99.0.");
+    // The agent's `validate-all` does not run for a new group, so the agent replaces a running resource.
+    let (head, _) = text.split_once("type = \"ocf:").unwrap();
+    n1.run_with("apply --wait -f -", &format!("{head}type = \"dummy\"\n")).ok();
+    let applied = n1.run_with("apply --wait -f -", &text).exited(0);
     assert!(!applied.stderr.contains("warning"), "{applied:?}");
     let is_served = || client.try_sh("curl -fsS -m 1 --noproxy '*' http://10.99.0.100/").code == Some(0);
     eventually("the page is served", is_served);
