@@ -165,6 +165,8 @@ pub struct ExecutorInputs<'a> {
     pub availabilities: &'a BTreeMap<NodeId, NodeAvailability>,
     /// Whether the given node's instance of a group may be taken over now.
     pub may_take_over: &'a dyn Fn(&GroupName, NodeId) -> bool,
+    /// Whether a node has yet to probe a new resource of the group, which may therefore be running there.
+    pub awaits_probes: &'a dyn Fn(&GroupName) -> bool,
 }
 
 impl Executor {
@@ -484,6 +486,10 @@ impl ExecutorInputs<'_> {
     /// The request for a step; `None` if the step is not due or is already in progress.
     fn dispatch_for_step(&self, plan: &Plan, step: &Step) -> Option<(RequestKey, Dispatch)> {
         if !step.after.is_empty() || step.not_before_ms.is_some_and(|at| at > self.wall_ms) {
+            return None;
+        }
+        let activates = matches!(step.action, Action::Acquire | Action::Start | Action::Promote);
+        if activates && (self.awaits_probes)(&step.group) {
             return None;
         }
         let (node, _) = self.state.node_named(&step.node)?;

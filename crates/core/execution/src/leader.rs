@@ -8,14 +8,18 @@
 //! * [`reachability`]: finds nodes that send heartbeats but cannot be used.
 //! * `corrections`: clears the failures of groups whose configuration has changed.
 //! * `destinations`: keeps the node that a plan has chosen for a group that cannot start yet.
+//! * `edits`: detects which groups an edit of the configuration affects.
+//! * `first_probes`: tracks the groups whose new resources some node has yet to probe.
 //! * `failed_starts`: clears the failed starts of resources that have since run on the same node.
 //! * `lease_revisions`: the revision that each node must have applied to use a grant.
 //! * `failback`: tracks the delays of groups with `failback_delay`.
 
 mod corrections;
 mod destinations;
+mod edits;
 mod failback;
 mod failed_starts;
+mod first_probes;
 pub mod grants;
 mod lease_revisions;
 pub mod reachability;
@@ -25,11 +29,11 @@ use crate::executor::ExecutorInputs;
 use crate::{Clock, Dispatch, Executor, Report, ReportAck, Reports, RequestKey};
 use corrections::Corrections;
 use destinations::Destinations;
+use first_probes::FirstProbes;
 use model::stored::{ClusterState, Command, OwnershipStage};
 use model::{GroupName, Incarnation, Moment, NodeId, Revision};
 use planner::{NodeAvailability, Plan, Step, Takeover, View};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 use view::Inputs;
 
@@ -117,15 +121,19 @@ pub struct Leader {
     last: Option<LastPlan>,
     destinations: Destinations,
     executor: Executor,
+    edits: edits::EditDetector,
     corrections: Corrections,
+    first_probes: FirstProbes,
     failbacks: failback::FailbackTimers,
     failed_starts: failed_starts::FailedStarts,
 }
 
 impl Leader {
-    /// Tracks changes of the configuration. Followers call it too, so that the next leader knows of them.
-    pub fn observe_database(&mut self, state: &Arc<ClusterState>, clock: Clock) {
-        self.corrections.track_changes(state, clock.boot, clock.wall);
+    /// Tracks changes of the configuration. Followers call it, so that the next leader knows of them.
+    pub fn observe_database(&mut self, state: &ClusterState, clock: Clock) {
+        let edit = self.edits.observe(state);
+        self.corrections.record_changes(edit.changed, clock.boot, clock.wall);
+        self.first_probes.record_additions(edit.extended, state, clock.boot);
     }
 
     /// Resets the state because this node is not the leader or has no quorum. Returns whether it led until now; the
@@ -175,12 +183,20 @@ impl Leader {
     /// Call it only while this node leads with a quorum and [`grants::Grantor::known_term`] is the current term.
     pub fn poll(&mut self, inputs: &Inputs<'_>, inbox_version: u64) -> Decisions {
         let clock = inputs.environment.clock();
+        self.observe_database(inputs.state, clock);
         let corrected = self.corrections.groups_to_clear(inputs.state, clock.boot);
+        let (standings, impaired) = (inputs.node_availabilities(), inputs.observed.impaired_nodes());
+        self.first_probes.record_reports(
+            inputs.state,
+            inputs.reports,
+            &list_working_nodes(&standings, &impaired),
+        );
         let fingerprint = Fingerprint {
             revision: inputs.state.revision,
             inbox_version,
-            standings: inputs.node_availabilities(),
-            impaired: inputs.observed.impaired_nodes(),
+            standings,
+            impaired,
+            unprobed: self.first_probes.count_pending(),
             occupied: inputs.blocked_resources().len(),
             clock,
         };
@@ -220,6 +236,8 @@ impl Leader {
         );
         let may_take =
             |group: &GroupName, owner: NodeId| inputs.earliest_takeover(group, owner) == Takeover::Now;
+        let awaits_probes =
+            |group: &GroupName| self.first_probes.is_pending(inputs.state.runtime_names.runtime_group(group));
         // Planning a large cluster takes time, so the clock is read again.
         let clock = inputs.environment.clock();
         let situation = ExecutorInputs {
@@ -229,6 +247,7 @@ impl Leader {
             reports: inputs.reports,
             availabilities: &fingerprint.standings,
             may_take_over: &may_take,
+            awaits_probes: &awaits_probes,
         };
         let dispatches = self.executor.next_dispatches(&situation, &plan);
         let has_new_steps = self.last.as_ref().is_none_or(|last| last.steps != plan.steps);
@@ -247,6 +266,8 @@ struct Fingerprint {
     inbox_version: u64,
     standings: BTreeMap<NodeId, NodeAvailability>,
     impaired: Vec<NodeId>,
+    /// The number of groups that await probes. The report that ends a wait need not advance [`Inbox::version`].
+    unprobed: usize,
     /// The number of resources that wait for a disk or an address that another group still holds.
     occupied: usize,
     clock: Clock,
@@ -260,6 +281,12 @@ struct LastPlan {
     /// The nodes whose revoked ownerships cannot be released before they report a newer revision. Such a report need not
     /// contain a change, so it does not advance [`Inbox::version`].
     awaited_reports: BTreeSet<NodeId>,
+}
+
+/// The nodes that are available and have no fault.
+fn list_working_nodes(standings: &BTreeMap<NodeId, NodeAvailability>, impaired: &[NodeId]) -> Vec<NodeId> {
+    let available = standings.iter().filter(|(_, availability)| availability.is_available());
+    available.map(|(node, _)| *node).filter(|node| !impaired.contains(node)).collect()
 }
 
 fn list_awaited_reports(state: &ClusterState, reports: &Reports) -> BTreeSet<NodeId> {
@@ -293,7 +320,10 @@ impl LastPlan {
             causes.push("a disk or an address was released".to_owned());
         }
         let has_caught_up = |node: &NodeId| reports.as_of(*node, state.owned_as_of).is_some();
-        if current.inbox_version != last.inbox_version || self.awaited_reports.iter().any(has_caught_up) {
+        if current.inbox_version != last.inbox_version
+            || current.unprobed < last.unprobed
+            || self.awaited_reports.iter().any(has_caught_up)
+        {
             causes.push(CAUSE_REPORT.to_owned());
         }
         let moments = self.steps.iter().filter_map(|step| step.not_before_ms).chain(self.next_ms);

@@ -106,6 +106,7 @@ fn dispatched_with_reports(
         reports,
         availabilities: &availabilities,
         may_take_over: &|_, _| may_take,
+        awaits_probes: &|_| false,
     };
     executor.next_dispatches(&at, &plan).into_iter().map(|(_, dispatch)| dispatch).collect()
 }
@@ -159,6 +160,7 @@ fn revoked_ownership_of_a_removed_group_is_released_only_when_its_node_confirms_
             reports: &reports,
             availabilities: &BTreeMap::new(),
             may_take_over: &|_, _| true,
+            awaits_probes: &|_| false,
         };
         inputs.should_release(&"web".parse().unwrap(), node, is_lost)
     };
@@ -260,6 +262,10 @@ impl PromotionFixture {
 
     /// The requests dispatched now, each with a one-line summary.
     fn dispatch(&mut self) -> Vec<(RequestKey, String)> {
+        self.dispatch_with(&|_| false)
+    }
+
+    fn dispatch_with(&mut self, awaits_probes: &dyn Fn(&GroupName) -> bool) -> Vec<(RequestKey, String)> {
         let availabilities =
             BTreeMap::from([(NodeId(1), NodeAvailability::Up), (NodeId(2), NodeAvailability::Up)]);
         let nodes = ["n1", "n2"].map(|name| NodeView::new(name.parse().unwrap(), NodeAvailability::Up));
@@ -275,6 +281,7 @@ impl PromotionFixture {
             reports: &self.reports,
             availabilities: &availabilities,
             may_take_over: &|_, _| true,
+            awaits_probes,
         };
         let summarize = |dispatch: Dispatch| match dispatch {
             Dispatch::SetPrimary { node, primary, .. } => format!("write {node} {primary}"),
@@ -316,6 +323,15 @@ impl PromotionFixture {
     fn advance_ms(&mut self, ms: u64) {
         self.now = self.now.plus(Duration::from_millis(ms));
     }
+}
+
+#[test]
+fn pending_probe_delays_a_promotion_but_not_the_designation_of_a_running_primary() {
+    let mut world = PromotionFixture::new();
+    assert_eq!(world.dispatch_with(&|_| true), []);
+    world.receive_report(2, 2, "5", "primary");
+    let requests = Vec::from_iter(world.dispatch_with(&|_| true).into_iter().map(|(_, summary)| summary));
+    assert_eq!(requests, ["write 2 true"]);
 }
 
 #[test]

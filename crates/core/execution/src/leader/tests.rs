@@ -39,6 +39,28 @@ fn wall_clock_step_is_detected_and_normal_progress_is_not() {
     assert!(!was_set(3_605_000, day_ms + 3_600_000), "an hour without a plan");
 }
 
+fn fingerprint() -> Fingerprint {
+    Fingerprint {
+        revision: Revision(7),
+        inbox_version: 1,
+        standings: BTreeMap::new(),
+        impaired: Vec::new(),
+        unprobed: 0,
+        occupied: 0,
+        clock: Clock { boot: Moment::from_ms(5_000), wall: Timestamp::from_unix_ms(5_000) },
+    }
+}
+
+#[test]
+fn end_of_the_wait_for_probes_causes_a_plan() {
+    let waiting = || Fingerprint { unprobed: 1, ..fingerprint() };
+    let awaited_reports = BTreeSet::new();
+    let last = LastPlan { fingerprint: waiting(), next_ms: None, steps: Vec::new(), awaited_reports };
+    let cause = |current| last.cause_to_replan(&current, &ClusterState::default(), &Reports::default());
+    assert_eq!(cause(waiting()), None);
+    assert_eq!(cause(fingerprint()).as_deref(), Some(CAUSE_REPORT));
+}
+
 #[test]
 fn report_without_changes_causes_a_plan_if_a_revoked_ownership_awaits_its_revision() {
     let (node, revoked_at) = (NodeId(1), Revision(7));
@@ -47,14 +69,6 @@ fn report_without_changes_causes_a_plan_if_a_revoked_ownership_awaits_its_revisi
         let mut reports = Reports::default();
         reports.merge(Report { node, incarnation, number: 1, since: 0, revision, leaving: false, groups });
         reports
-    };
-    let fingerprint = || Fingerprint {
-        revision: revoked_at,
-        inbox_version: 1,
-        standings: BTreeMap::new(),
-        impaired: Vec::new(),
-        occupied: 0,
-        clock: Clock { boot: Moment::from_ms(5_000), wall: Timestamp::from_unix_ms(5_000) },
     };
     let cause = |stage, reported_before, reported_now| {
         let state = ClusterState { owned_as_of: revoked_at, ..crate::executor::tests::state(stage) };

@@ -19,6 +19,7 @@
 //! live-migrated guest.
 //! `keepalives` carries leases in datagrams, except in the seeds with nftables gates, which mostly use protocol 2.
 //! `reservations` adds a disk whose reservation is a fence. `without_quorum` arbitrates one group.
+//! `adoption` configures resources that are already running.
 //!
 //! `cases` runs the seeds. `mutations` injects known bugs, one at a time, and expects the oracle to detect each.
 //!
@@ -26,6 +27,7 @@
 //! `swarm` runs the same daemons with random configurations and edits, changes of membership, clones with primaries,
 //! application data, and monitors that fail independently.
 
+mod adoption;
 mod cases;
 mod clock;
 mod daemon;
