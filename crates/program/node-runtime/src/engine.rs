@@ -38,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before another attempt to open a database that could not be opened.
 const OPEN_RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// The longest wait for the first Raft status of an engine, which normally takes about a millisecond.
+/// The longest wait for the first Raft status of an engine. The node serves no request for the database meanwhile.
 const RAFT_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts and stops the database engine, and passes on its changes.

@@ -185,7 +185,12 @@ impl<R: AsyncRuntime> Engine<R> {
     /// Waits up to `timeout` until [`Self::raft_status`] describes the stored log. Directly after the start, it has no voters.
     pub async fn wait_for_raft_status(&self, timeout: Duration) {
         // The core publishes its metrics before it handles a request. If it fails instead, the status shows that.
-        let _ = R::timeout(timeout, self.0.raft.with_raft_state(|_| ())).await;
+        if R::timeout(timeout, self.0.raft.with_raft_state(|_| ())).await.is_err() {
+            tracing::warn!(
+                ?timeout,
+                "the database engine has not reported its voters; requests may be refused"
+            );
+        }
     }
 
     /// Enables the elections that [`OpenStore::with_elections_disabled`] disabled.

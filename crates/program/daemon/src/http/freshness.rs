@@ -23,8 +23,7 @@ pub(super) async fn confirm_current(node: &LocalMember) -> Result<(), Problem> {
     let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
     loop {
         let quorum = node.quorum();
-        // There are no votes while the engine restarts.
-        if quorum.votes > 0 && !quorum.is_reachable() {
+        if quorum.knows_voters() && !quorum.is_reachable() {
             return Err(explain_refusal(node, &node.no_quorum(&quorum, false)));
         }
         match tokio::time::timeout_at(deadline, has_caught_up(node)).await {

@@ -141,7 +141,7 @@ fn describe_refused(node: &LocalMember, quorum: &Quorum) -> Option<Description> 
     let text = format!("no quorum: {}", node.describe_refusal(by, refusal));
     Some(match node.lasting_refusals().contains_key(&by) {
         true => (Phase::Refused, text, Some(refusal_advice(node, by, refusal))),
-        false if quorum.votes == 0 => return None,
+        false if !quorum.knows_voters() => return None,
         false => (Phase::NoQuorum, text, Some("steadfast status, again in a few seconds".to_owned())),
     })
 }
@@ -185,7 +185,7 @@ pub(crate) fn refusal_advice(node: &LocalMember, by: NodeId, refusal: Refusal) -
 
 /// The status of a member that has no obstacle but is not operational yet.
 fn describe_waiting(node: &LocalMember, quorum: &Quorum, cluster: &ClusterName) -> Description {
-    if let Some(sighting) = current_sightings(node).first().filter(|_| !quorum.has && quorum.votes > 0) {
+    if let Some(sighting) = current_sightings(node).first().filter(|_| !quorum.has && quorum.knows_voters()) {
         let (name, evidence) = sighting.describe(node);
         let text = format!("no quorum: {name} is alive ({evidence}), but this node cannot reach it");
         let next = format!("repair the network between {} and {name}; do not force quorum", node.name());
@@ -194,7 +194,7 @@ fn describe_waiting(node: &LocalMember, quorum: &Quorum, cluster: &ClusterName) 
     if node.confirmation.is_awaited.load(Ordering::Relaxed) && node.engine().is_some() {
         return describe_unconfirmed_voter(node);
     }
-    if quorum.votes == 0 || quorum.has || node.state().is_err() {
+    if !quorum.knows_voters() || quorum.has || node.state().is_err() {
         let text = format!("joining cluster {cluster}: waiting for its database{}", last_seen_suffix(node));
         return (Phase::Joining, text, None);
     }

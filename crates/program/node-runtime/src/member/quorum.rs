@@ -21,9 +21,14 @@ pub struct Quorum {
 }
 
 impl Quorum {
+    /// Whether the voters are known. They are not while the database is closed, or its engine restarts.
+    pub fn knows_voters(&self) -> bool {
+        self.votes > 0
+    }
+
     /// Whether enough voters are up to elect a leader.
     pub fn is_reachable(&self) -> bool {
-        self.votes > 0 && self.present >= self.needed
+        self.knows_voters() && self.present >= self.needed
     }
 
     /// Whether quorum would survive the loss of one more voter.
@@ -64,7 +69,7 @@ impl LocalMember {
     /// The quorum for the decision to refuse a request. Waits for a restart of the engine, during which no voter is known.
     pub async fn quorum_after_restart(&self) -> Quorum {
         let quorum = self.quorum();
-        if quorum.votes > 0 {
+        if quorum.knows_voters() {
             return quorum;
         }
         self.wait_for_engine_restart().await;

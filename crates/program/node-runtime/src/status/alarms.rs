@@ -115,7 +115,7 @@ fn local_alarms(overview: &StatusSources, quorum: &Quorum) -> Vec<Alarm> {
     if let Some(problem) = overview.running.watchdog.problem() {
         alarm(events::WatchdogNotArmed::ENTRY.id, problem);
     }
-    if node.id().is_some() && quorum.votes > 0 && !quorum.has {
+    if node.id().is_some() && quorum.knows_voters() && !quorum.has {
         let counts =
             format!("{} of {} voters are up, {} are needed", quorum.present, quorum.votes, quorum.needed);
         let text =
