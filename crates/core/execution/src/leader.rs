@@ -133,13 +133,14 @@ impl Leader {
     pub fn observe_database(&mut self, state: &ClusterState, clock: Clock) {
         let edit = self.edits.observe(state);
         self.corrections.record_changes(edit.changed, clock.boot, clock.wall);
-        self.first_probes.record_additions(edit.extended, state, clock.boot);
+        self.first_probes.record_additions(edit.extended, state);
     }
 
     /// Resets the state because this node is not the leader or has no quorum. Returns whether it led until now; the
     /// caller then discards its [`Inbox`].
     pub fn step_down(&mut self) -> bool {
         self.executor = Executor::default();
+        self.first_probes.step_down();
         self.failbacks = failback::FailbackTimers::default();
         self.failed_starts = failed_starts::FailedStarts::default();
         self.last.take().is_some()

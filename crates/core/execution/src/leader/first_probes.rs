@@ -4,14 +4,9 @@
 
 use crate::{Report, Reports};
 use model::stored::ClusterState;
-use model::{GroupName, Moment, NodeId, Revision};
+use model::{Generation, GroupName, NodeId, Revision};
 use planner::State;
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-/// How long the addition to a group with an owner is remembered. Followers receive no reports, so only this ends their
-/// record. It exceeds the time in which [`super::reachability`] finds a lagging node, plus the default timeout of a probe.
-const ADDITION_RETENTION: Duration = Duration::from_secs(120);
 
 /// The groups that have received new resources.
 #[derive(Debug, Default)]
@@ -24,19 +19,29 @@ pub(super) struct FirstProbes {
 struct Addition {
     /// A node that has applied this revision knows the resources.
     revision: Revision,
-    observed_at: Moment,
+    /// The group's latest generation at that time. A later one shows that a leader has ended the wait.
+    generation: Generation,
+    has_owner: bool,
 }
 
 impl FirstProbes {
-    /// Records that these groups have new resources in `state`, and forgets the additions that have expired.
-    pub(super) fn record_additions(&mut self, groups: Vec<GroupName>, state: &ClusterState, now: Moment) {
-        self.additions.retain(|group, addition| {
-            let group = state.runtime_names.configured_group(group);
-            let is_unowned = || state.groups.get(group).is_none_or(|record| record.ownerships.is_empty());
-            now.since(addition.observed_at) < ADDITION_RETENTION || is_unowned()
-        });
-        let addition = Addition { revision: state.requested, observed_at: now };
-        self.additions.extend(groups.into_iter().map(|group| (group, addition)));
+    /// Records that these groups have new resources in `state`, and forgets the groups that were assigned since.
+    pub(super) fn record_additions(&mut self, groups: Vec<GroupName>, state: &ClusterState) {
+        let record_of = |group: &GroupName| state.groups.get(state.runtime_names.configured_group(group));
+        let generation_of = |group: &GroupName| record_of(group).map_or(Generation(0), |it| it.generation);
+        self.additions.retain(|group, addition| addition.generation == generation_of(group));
+        for group in groups {
+            let has_owner = record_of(&group).is_some_and(|record| !record.ownerships.is_empty());
+            let addition =
+                Addition { revision: state.requested, generation: generation_of(&group), has_owner };
+            self.additions.insert(group, addition);
+        }
+    }
+
+    /// Forgets the additions to groups that have an owner. A follower cannot observe the end of their wait, and would
+    /// delay their failover after an election.
+    pub(super) fn step_down(&mut self) {
+        self.additions.retain(|_, addition| !addition.has_owner);
     }
 
     /// Forgets the additions that all of `nodes` have probed.
@@ -72,7 +77,6 @@ mod tests {
     use model::Incarnation;
     use model::stored::OwnershipStage;
 
-    const EDITED_AT: Moment = Moment(Duration::from_secs(5));
     const EDIT: Revision = Revision(7);
 
     fn web() -> GroupName {
@@ -81,7 +85,7 @@ mod tests {
 
     fn record_addition(state: &ClusterState) -> FirstProbes {
         let mut probes = FirstProbes::default();
-        probes.record_additions(vec![web()], state, EDITED_AT);
+        probes.record_additions(vec![web()], state);
         probes
     }
 
@@ -110,13 +114,17 @@ mod tests {
     }
 
     #[test]
-    fn addition_expires_only_if_the_group_has_an_owner() {
-        let is_pending_later = |state: &ClusterState| {
-            let mut probes = record_addition(state);
-            probes.record_additions(Vec::new(), state, EDITED_AT.plus(ADDITION_RETENTION));
+    fn follower_remembers_an_addition_only_until_the_group_has_an_owner() {
+        let (unowned, owned) = (ClusterState::default(), crate::executor::tests::state(OwnershipStage::Held));
+        let is_remembered = |at_edit: &ClusterState, later: &ClusterState| {
+            let mut probes = record_addition(at_edit);
+            probes.record_additions(Vec::new(), later);
+            probes.step_down();
             probes.is_pending(&web())
         };
-        assert!(!is_pending_later(&crate::executor::tests::state(OwnershipStage::Held)));
-        assert!(is_pending_later(&ClusterState::default()), "the cluster may have had no leader since");
+        assert!(is_remembered(&unowned, &unowned));
+        assert!(!is_remembered(&unowned, &owned));
+        assert!(!is_remembered(&owned, &owned));
+        assert!(record_addition(&owned).is_pending(&web()), "the leader waits");
     }
 }

@@ -318,7 +318,7 @@ fn forecast_matches_outcome_in_all_seeds() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn forecast_names_an_owner_or_a_successor_that_may_not_reach_the_next_leader() {
-    for seed in [287, 799, 847, 983] {
+    for seed in [191, 287, 479, 1095] {
         let results = run(seed, World::make_permanent_change, |_, _| {});
         assert!(results.contains(&Ok("conditional")) && results.iter().all(Result::is_ok), "{results:?}");
     }
@@ -328,7 +328,7 @@ fn forecast_names_an_owner_or_a_successor_that_may_not_reach_the_next_leader() {
 #[test]
 #[ignore = "cargo xtask test"]
 fn election_that_outlasts_the_rest_of_the_lease_and_loss_of_a_down_voter_are_no_violations() {
-    for (seed, kind) in [(115, "slow election"), (120, "omitted"), (371, "slow election")] {
+    for (seed, kind) in [(115, "slow election"), (231, "omitted"), (371, "slow election")] {
         let results = run(seed, World::make_permanent_change, |_, _| {});
         assert!(results.contains(&Ok(kind)) && results.iter().all(Result::is_ok), "{results:?}");
     }
