@@ -483,13 +483,17 @@ impl ExecutorInputs<'_> {
         })
     }
 
+    /// Whether a step waits for no other step, no point in time and no probe of a new resource.
+    fn is_due(&self, step: &Step) -> bool {
+        let activates = matches!(step.action, Action::Acquire | Action::Start | Action::Promote);
+        step.after.is_empty()
+            && step.not_before_ms.is_none_or(|at| at <= self.wall_ms)
+            && !(activates && (self.awaits_probes)(&step.group))
+    }
+
     /// The request for a step; `None` if the step is not due or is already in progress.
     fn dispatch_for_step(&self, plan: &Plan, step: &Step) -> Option<(RequestKey, Dispatch)> {
-        if !step.after.is_empty() || step.not_before_ms.is_some_and(|at| at > self.wall_ms) {
-            return None;
-        }
-        let activates = matches!(step.action, Action::Acquire | Action::Start | Action::Promote);
-        if activates && (self.awaits_probes)(&step.group) {
+        if !self.is_due(step) {
             return None;
         }
         let (node, _) = self.state.node_named(&step.node)?;

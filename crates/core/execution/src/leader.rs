@@ -187,11 +187,8 @@ impl Leader {
         self.observe_database(inputs.state, clock);
         let corrected = self.corrections.groups_to_clear(inputs.state, clock.boot);
         let (standings, impaired) = (inputs.node_availabilities(), inputs.observed.impaired_nodes());
-        self.first_probes.record_reports(
-            inputs.state,
-            inputs.reports,
-            &list_working_nodes(&standings, &impaired),
-        );
+        let working_nodes = list_working_nodes(&standings, &impaired);
+        self.first_probes.record_reports(inputs.state, inputs.reports, &working_nodes);
         let fingerprint = Fingerprint {
             revision: inputs.state.revision,
             inbox_version,
