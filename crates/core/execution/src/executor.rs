@@ -5,9 +5,10 @@
 //! requests. A new leader does not know them and may send them again; nodes and the database tolerate duplicates.
 //! Only probes are limited in number, per node and plan.
 //!
-//! The executor adds two things that plans do not contain. It revokes the ownerships of a lost node, which starts
-//! the takeover wait. And because plans use the wall clock, which can jump, it checks the wait against the caller's
-//! monotonic clock (`may_take_over`) before it assigns a group to another node.
+//! The executor adds three things that plans do not contain. It revokes the ownerships of a lost node, which starts
+//! the takeover wait. It holds back a group's assignments, starts and promotions until the nodes have probed its new
+//! resources (`awaits_probes`). And because plans use the wall clock, which can jump, it checks the takeover wait
+//! against the caller's monotonic clock (`may_take_over`) before it assigns a group to another node.
 
 mod dispatch;
 
