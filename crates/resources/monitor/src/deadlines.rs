@@ -13,6 +13,10 @@
 //! its PID and start time in `guards/GROUP` in the runtime directory. The old monitor reads this file before it stops
 //! anything, and leaves the group to its successor. Once the group has stopped, the file says `closed`.
 //!
+//! A group that was removed in the meantime gets no new deadline, and its resources may start again in another group.
+//! The new monitor therefore writes the old monitor's identity to `guards/GROUP+RESOURCE` for each resource that its
+//! daemon has removed, and the old monitor skips those.
+//!
 //! This module does not handle lease gates: the kernel closes those by itself.
 
 use model::{GroupName, Moment, ResourceName};
@@ -135,6 +139,20 @@ impl Deadlines {
         }
     }
 
+    /// Keeps a predecessor from stopping a resource that the daemon has found stopped, and has removed.
+    pub(crate) fn record_removal(&self, id: &ResourceId) {
+        // For an orphan, the other monitor is its successor.
+        if getppid() != self.daemon {
+            return;
+        }
+        let Some(predecessor) = self.read_guard(&id.group).filter(|it| self.is_other_monitor(it)) else {
+            return;
+        };
+        if let Err(error) = std::fs::write(self.removal_file(&id.group, &id.resource), predecessor) {
+            tracing::warn!(%error, %id, "could not record the removal; the previous monitor may stop the resource again");
+        }
+    }
+
     /// Whether the group was stopped at its deadline, so that none of its resources may be started.
     pub(crate) fn has_expired(&self, group: &GroupName) -> bool {
         self.groups.get(group).is_some_and(|deadline| deadline.expired)
@@ -181,7 +199,13 @@ impl Deadlines {
             deadline.expired = true;
             (group.clone(), deadline.plan.clone())
         });
-        passed.collect()
+        let mut passed: Vec<ExpiredGroup> = passed.collect();
+        for (group, plan) in &mut passed {
+            for resources in plan.stops.iter_mut().chain([&mut plan.kills]) {
+                resources.retain(|resource| !self.is_removed_by_successor(group, resource));
+            }
+        }
+        passed
     }
 
     /// Like [`Self::take_expired`], for a monitor whose daemon is gone. Drops the groups that a successor has taken
@@ -209,11 +233,26 @@ impl Deadlines {
 
     /// Whether the guard file names another running monitor, or marks the group as closed.
     fn has_successor(&self, group: &GroupName) -> bool {
-        let file = self.guard_dir.join(group.as_str());
-        let Ok(guard) = std::fs::read_to_string(&file) else { return false };
-        let pid = guard.split(' ').next().and_then(|pid| pid.parse().ok());
-        guard == CLOSED
-            || (guard != self.own_identity && pid.is_some_and(|pid| process_identity(pid) == guard))
+        self.read_guard(group).is_some_and(|guard| guard == CLOSED || self.is_other_monitor(&guard))
+    }
+
+    fn read_guard(&self, group: &GroupName) -> Option<String> {
+        std::fs::read_to_string(self.guard_dir.join(group.as_str())).ok()
+    }
+
+    /// Whether `identity` is that of another running process.
+    fn is_other_monitor(&self, identity: &str) -> bool {
+        let pid = identity.split(' ').next().and_then(|pid| pid.parse().ok());
+        identity != self.own_identity && pid.is_some_and(|pid| process_identity(pid) == identity)
+    }
+
+    fn is_removed_by_successor(&self, group: &GroupName, resource: &ResourceName) -> bool {
+        std::fs::read_to_string(self.removal_file(group, resource)).is_ok_and(|it| it == self.own_identity)
+    }
+
+    /// A name cannot contain `+`, so this is not the guard file of a group.
+    fn removal_file(&self, group: &GroupName, resource: &ResourceName) -> PathBuf {
+        self.guard_dir.join(format!("{group}+{resource}"))
     }
 }
 
@@ -345,6 +384,40 @@ mod tests {
         successor.set_lease(group("a"), 0, StopPlan::default());
         orphan.remove_lease(&group("a"));
         assert_eq!(successor.take_expired_as_orphan(), [(group("a"), StopPlan::default())]);
+    }
+
+    fn plan_of(names: &[&str]) -> StopPlan {
+        let names: Vec<ResourceName> = names.iter().map(|name| name.parse().unwrap()).collect();
+        StopPlan { kills: names.clone(), stops: vec![names] }
+    }
+
+    fn moved_resource() -> ResourceId {
+        ResourceId { group: group("a"), resource: "moved".parse().unwrap() }
+    }
+
+    #[test]
+    fn orphan_skips_only_the_resource_that_its_successor_has_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut orphan = Deadlines::new(dir.path());
+        orphan.set_lease(group("a"), 0, plan_of(&["moved", "stopping"]));
+        let mut successor = Deadlines { own_identity: "successor".to_owned(), ..Deadlines::new(dir.path()) };
+        successor.record_removal(&moved_resource());
+        assert_eq!(orphan.take_expired_as_orphan(), [(group("a"), plan_of(&["stopping"]))]);
+        // A later edit restores the resource.
+        successor.set_lease(group("a"), 0, plan_of(&["moved"]));
+        assert_eq!(successor.take_expired(now(), None), [(group("a"), plan_of(&["moved"]))]);
+    }
+
+    #[test]
+    fn removal_that_an_orphan_reads_late_does_not_affect_its_successor() {
+        let dir = tempfile::tempdir().unwrap();
+        let own_identity = "orphan".to_owned();
+        let orphan =
+            Deadlines { own_identity, daemon: Pid::from_raw(i32::MAX), ..Deadlines::new(dir.path()) };
+        let mut successor = Deadlines::new(dir.path());
+        successor.set_lease(group("a"), 0, plan_of(&["moved"]));
+        orphan.record_removal(&moved_resource());
+        assert_eq!(successor.take_expired(now(), None), [(group("a"), plan_of(&["moved"]))]);
     }
 
     #[test]

@@ -220,6 +220,7 @@ impl ResourceTable {
             ToMonitor::Close { id } => {
                 self.send_command(&id, ResourceCommand::Forget);
                 self.open.remove(&id);
+                self.deadlines.record_removal(&id);
                 self.context.cluster_facts().notes.remove_resource(&id);
                 self.context.cluster_facts().agent_names.remove(&id);
             }

@@ -6,8 +6,10 @@ use crate::e2e::failover::wait_until_group_on;
 use crate::e2e::history::{history_of_web, wait_until_online_in_history};
 use crate::e2e::maintenance_restart::start_unit;
 use crate::e2e::reconfiguration::{FILE, starts, systemctl, wait_until_gated, with_systemd};
+use crate::e2e::types::{has_exited, monitor_pid, signal};
 use events::ResourceFailed;
 use lab::Init;
+use rustix::process::Signal;
 
 /// A service that takes 4 s to stop, which is longer than a lease and the stop at its expiry.
 const SLOW_SERVICE: &str = r#"#!/bin/sh
@@ -175,4 +177,52 @@ fn resource_that_was_stopped_before_the_daemon_restarted_still_fails_over() {
     n3.wait_for_event(events::ResourceStoppedWithoutDaemon::ENTRY);
     n1.ok("maintenance off web");
     wait_until_group_on(n1, "web", "n2");
+}
+
+#[test]
+#[ignore = "cargo xtask test"]
+fn previous_monitor_leaves_an_address_alone_that_has_moved_out_of_a_removed_group() {
+    const SLOW_APP: &str = r#"
+[[group.resource]]
+name = "app"
+type = "process"
+command = ["/steadfast/slow", "app"]
+depends_on = ["ip"]
+"#;
+    // With a resource of its own, the other group is not taken for a renamed `web`.
+    const FLAG: &str = "[[group.resource]]\nname = \"flag\"\ntype = \"dummy\"\n";
+    let cluster = formed!(3);
+    let [n1, _, n3] = cluster.all();
+    n3.write_script("/steadfast/slow", SLOW_SERVICE);
+    n1.apply(&format!("{GROUP}{SLOW_APP}[[group]]\nname = \"other\"\npossible_owners = [\"n3\"]\n{FLAG}"))
+        .ok();
+    ["web", "other"].into_iter().for_each(|group| wait_until_group_on(n1, group, "n3"));
+    wait_for_lines(n3, 1);
+    let monitor = wait_for("the monitor", || monitor_pid(n3));
+
+    n1.apply(&format!("{}{FLAG}", GROUP.replace("\"web\"", "\"other\""))).ok();
+    wait_for_lines(n3, 2);
+    // A node saves the commit of the edit with the next entry. The next daemon then starts without the group.
+    n3.ok("node pause n2");
+    eventually("n3 to apply the pause", || n3.status().revision >= n1.status().revision);
+    n3.kill();
+    // The stall postpones the monitor's deadline until the address runs in its new group.
+    signal(monitor, Signal::STOP);
+    // After the revocation, the next daemon has no ownership of `web` to adopt or to release.
+    let is_revoked = || !n1.events_with_id(events::OwnershipRevoked::ENTRY.id).is_empty();
+    eventually("the loss of n3", is_revoked);
+    n3.start();
+    eventually("the stop of web/ip", || {
+        !n3.sh("find /run/steadfast -name web+ip -path '*/guards/*'").is_empty()
+    });
+    wait_until_group_on(n3, "other", "n3");
+    // The kernel deletes this route with the address, so it reveals even a brief removal.
+    eventually("the address", || n3.sh("ip address show dev eth0").contains("10.99.0.200/"));
+    n3.sh("ip route add 10.98.0.0/24 dev eth0 src 10.99.0.200");
+
+    assert!(!has_exited(monitor));
+    assert_ne!(n3.sh("cat /run/steadfast/*/guards/web").trim(), "closed", "the monitor has no deadline left");
+    signal(monitor, Signal::CONT);
+    eventually("the previous monitor to exit", || has_exited(monitor));
+    assert_ne!(n3.sh("ip route show 10.98.0.0/24").trim(), "", "the address was removed");
 }

@@ -24,7 +24,7 @@ pub(crate) fn monitor_pid(node: Node<'_>) -> Option<i32> {
 }
 
 /// Whether the process is gone or a zombie, which has an empty command line.
-fn has_exited(pid: i32) -> bool {
+pub(crate) fn has_exited(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).map_or(true, |line| line.is_empty())
 }
 

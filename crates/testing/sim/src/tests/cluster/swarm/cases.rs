@@ -59,6 +59,15 @@ fn removed_group_loses_its_revoked_owner() {
     }
 }
 
+/// An edit moves a unit out of a group and removes that group, and the owner's daemon is killed before it has stopped it.
+#[test]
+#[ignore = "cargo xtask test"]
+fn orphaned_monitor_does_not_stop_a_resource_in_its_new_group() {
+    let Report { violation, timeline, .. } = run(231);
+    assert_eq!(violation, None);
+    assert!(timeline.iter().any(|line| line.ends_with("the monitor's deadline of e has passed")));
+}
+
 #[test]
 #[ignore = "cargo xtask test"]
 fn run_is_determined_by_seed() {

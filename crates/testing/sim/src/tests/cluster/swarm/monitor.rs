@@ -12,7 +12,7 @@ use crate::tests::cluster::world::{Event, World};
 use model::{GroupName, Moment, ResourceName};
 use resource_api::deadline::enforcement_time;
 use resource_api::{Failure, Outcome, ResourceId, Verb};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// The time in which a group is stopped after its deadline.
@@ -101,6 +101,8 @@ pub(super) struct Monitor {
     /// The unread messages, each with the earliest time at which it is read.
     inbox: VecDeque<(u64, Request)>,
     deadlines: BTreeMap<GroupName, Deadline>,
+    /// The resources whose removal files name this monitor.
+    removed_by_successor: BTreeSet<ResourceId>,
     pub(super) resources: BTreeMap<ResourceId, Resource>,
 }
 
@@ -167,7 +169,7 @@ impl World {
                 let new = Resource { asset, is_healthy: None, waiting, operation: None, supervision };
                 state.resources.entry(id).or_insert(new).asset = asset;
             }
-            Request::Close(id) => drop(state.resources.remove(&id)),
+            Request::Close(id) => self.close_resource(node, monitor, &id),
             Request::Watch(id, on) => {
                 state.resources.get_mut(&id).into_iter().for_each(|it| it.is_healthy = on.then_some(true));
             }
@@ -209,6 +211,19 @@ impl World {
                     resource.waiting.retain(|call| !call.needs_lease());
                 }
             }
+        }
+    }
+
+    /// The daemon's monitor also keeps the predecessor in the group's guard file from stopping the resource.
+    fn close_resource(&mut self, node: usize, monitor: u64, id: &ResourceId) {
+        let super::Node { monitors, guards, supervisor, .. } = &mut self.swarm.nodes[node];
+        monitors.get_mut(&monitor).unwrap().resources.remove(id);
+        if supervisor.monitor == Some(monitor)
+            && let Some(Guard::Monitor(other)) = guards.get(&id.group)
+            && *other != monitor
+            && let Some(predecessor) = monitors.get_mut(other)
+        {
+            predecessor.removed_by_successor.insert(id.clone());
         }
     }
 
@@ -328,7 +343,10 @@ impl World {
         let mut ends_us = self.now_us;
         for name in resources {
             let id = ResourceId { group: group.clone(), resource: name.clone() };
-            let Some(resource) = self.monitor(node, monitor).resources.get_mut(&id) else { continue };
+            let Monitor { resources: open, removed_by_successor, .. } = self.monitor(node, monitor);
+            let Some(resource) = open.get(&id).filter(|_| !removed_by_successor.contains(&id)) else {
+                continue;
+            };
             let asset = resource.asset;
             self.cancel_calls(node, monitor, &id);
             ends_us += self.rng.within(1_000, EXPIRY_STOP_US / resources.len() as u64);
