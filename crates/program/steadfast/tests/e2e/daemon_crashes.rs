@@ -212,9 +212,7 @@ depends_on = ["ip"]
     let is_revoked = || !n1.events_with_id(events::OwnershipRevoked::ENTRY.id).is_empty();
     eventually("the loss of n3", is_revoked);
     n3.start();
-    eventually("the stop of web/ip", || {
-        !n3.sh("find /run/steadfast -name web+ip -path '*/guards/*'").is_empty()
-    });
+    eventually("the stop of web/ip", || n3.sh("ls /run/steadfast/*/guards").contains("web+ip"));
     wait_until_group_on(n3, "other", "n3");
     // The kernel deletes this route with the address, so it reveals even a brief removal.
     eventually("the address", || n3.sh("ip address show dev eth0").contains("10.99.0.200/"));
