@@ -13,7 +13,7 @@
 //! its PID and start time in `guards/GROUP` in the runtime directory. The old monitor reads this file before it stops
 //! anything, and leaves the group to its successor. Once the group has stopped, the file says `closed`.
 //!
-//! A group that was removed in the meantime gets no new deadline, and its resources may start again in another group.
+//! A removed group whose ownership was revoked gets no new deadline, and its resources may start in another group.
 //! The new monitor therefore writes the old monitor's identity to `guards/GROUP+RESOURCE` for each resource that its
 //! daemon has removed, and the old monitor skips those.
 //!
