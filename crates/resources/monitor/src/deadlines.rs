@@ -148,8 +148,13 @@ impl Deadlines {
         let Some(predecessor) = self.read_guard(&id.group).filter(|it| self.is_other_monitor(it)) else {
             return;
         };
-        if let Err(error) = std::fs::write(self.removal_file(&id.group, &id.resource), predecessor) {
-            tracing::warn!(%error, %id, "could not record the removal; the previous monitor may stop the resource again");
+        let file = self.removal_file(&id.group, &id.resource);
+        if let Err(error) = std::fs::write(&file, predecessor) {
+            tracing::warn!(
+                %error, %id, file = %file.display(),
+                "could not record the removal; the previous monitor may stop the resource again; \
+                 check the file system with `df`, and the groups with `steadfast status`"
+            );
         }
     }
 
