@@ -77,6 +77,34 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct StorageScanner {
     last_scan: Option<(String, BTreeSet<String>, Instant)>,
     reach: Option<StorageReach>,
+    claimed: ClaimedDevices,
+}
+
+/// The block devices that have been claimed since the daemon started, such as the system disk of a container's host.
+///
+/// The probe is an exclusive open. If it succeeds, a concurrent `mount` or `drbdadm up` fails with `EBUSY`. So a device
+/// that was found free, or that appeared later, is not probed. It counts as unused, which is the safe assumption.
+#[derive(Debug, Default)]
+struct ClaimedDevices {
+    /// `None` before the first update.
+    names: Option<BTreeSet<String>>,
+}
+
+impl ClaimedDevices {
+    /// Returns the devices that are still present and claimed.
+    fn update(
+        &mut self,
+        present: &BTreeSet<String>,
+        mut is_claimed: impl FnMut(&str) -> io::Result<bool>,
+    ) -> io::Result<&BTreeSet<String>> {
+        let names = self.names.get_or_insert_with(|| present.clone());
+        for name in names.clone() {
+            if !(present.contains(&name) && is_claimed(&name)?) {
+                names.remove(&name);
+            }
+        }
+        Ok(names)
+    }
 }
 
 impl StorageScanner {
@@ -108,7 +136,7 @@ impl StorageScanner {
         });
         if !is_known {
             let swaps = kernel::read_text(root.join("proc/swaps"))?.unwrap_or_default();
-            self.reach = Some(reach(root, &mounts, &swaps, &disks)?);
+            self.reach = Some(reach(root, &mounts, &swaps, &disks, &mut self.claimed)?);
             self.last_scan = Some((mounts, disks, Instant::now()));
         }
         Ok(())
@@ -169,7 +197,13 @@ impl<'m> Mount<'m> {
     }
 }
 
-fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> io::Result<StorageReach> {
+fn reach(
+    root: &Path,
+    mounts: &str,
+    swaps: &str,
+    disks: &BTreeSet<String>,
+    claimed: &mut ClaimedDevices,
+) -> io::Result<StorageReach> {
     let mounts: Vec<Mount<'_>> = mounts.lines().filter_map(Mount::parse).collect();
     let shared = mounts.iter().filter(|mount| mount.is_shared());
     let mut reach = StorageReach {
@@ -192,10 +226,10 @@ fn reach(root: &Path, mounts: &str, swaps: &str, disks: &BTreeSet<String>) -> io
     // In a container or on a network-booted system, the mount table does not show all mounts of the machine.
     let is_on_disk = mounts.iter().any(|mount| mount.point == "/" && mount.source.starts_with("/dev/"));
     if !is_on_disk {
-        for name in entry_names(&root.join("sys/class/block"))? {
-            if !is_replicated_volume(&name) && is_claimed(root, &name)? {
-                collect_disks(&root.join("sys/class/block").join(name), &mut in_use);
-            }
+        let mut devices = entry_names(&root.join("sys/class/block"))?;
+        devices.retain(|name| !is_replicated_volume(name));
+        for name in claimed.update(&devices, |name| is_claimed(root, name))? {
+            collect_disks(&root.join("sys/class/block").join(name), &mut in_use);
         }
     }
     for name in disks.iter().filter(|name| !is_replicated_volume(name) && can_be_opened(root, name)) {
@@ -305,6 +339,36 @@ mod tests {
         assert_eq!(with_lost_disks(before.clone(), &mut seen, is_elsewhere), before);
         let after = with_lost_disks(reach(&["system"], &[]), &mut seen, is_elsewhere);
         assert_eq!(after, reach(&["system"], &["lun"]));
+    }
+
+    #[test]
+    fn free_and_new_devices_are_not_probed_after_the_first_scan() {
+        let mut devices = ClaimedDevices::default();
+        // Returns the devices that were probed, and those that count as claimed.
+        let mut scan = |present: &str, claimed: &str| {
+            let mut probed = Vec::new();
+            let present = present.split(' ').map(str::to_owned).collect();
+            let names = devices.update(&present, |name| {
+                probed.push(name.to_owned());
+                Ok(claimed.split(' ').any(|claimed| claimed == name))
+            });
+            let names: Vec<String> = names.unwrap().iter().cloned().collect();
+            [probed.join(" "), names.join(" ")]
+        };
+        assert_eq!(scan("sda sdb sdc vda", "sdb sdc vda"), ["sda sdb sdc vda", "sdb sdc vda"]);
+        // `drbdadm up` has created its device, and is about to claim sda. sdc was removed.
+        assert_eq!(scan("drbd0 sda sdb vda", "sdb vda"), ["sdb vda", "sdb vda"]);
+        // sdb was unmounted, so it no longer counts as local.
+        assert_eq!(scan("drbd0 sda sdb vda", "sda vda"), ["sdb vda", "vda"]);
+        assert_eq!(scan("drbd0 sda sdb sdc vda", "sda sdb sdc vda"), ["vda", "vda"]);
+    }
+
+    #[test]
+    fn failed_probe_keeps_its_device_and_does_not_repeat_the_probe_of_a_free_one() {
+        let (mut devices, present) = (ClaimedDevices::default(), ["sda", "vda"].map(str::to_owned).into());
+        let probe = |name: &str| if name == "sda" { Ok(false) } else { Err(Errno::IO.into()) };
+        assert!(devices.update(&present, probe).is_err());
+        assert_eq!(devices.update(&present, |_| Ok(true)).unwrap(), &["vda".to_owned()].into());
     }
 
     #[test]
