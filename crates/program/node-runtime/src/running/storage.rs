@@ -297,6 +297,7 @@ fn classify_disk(dir: &Path, name: &str, is_used: bool, reach: &mut StorageReach
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::fs::inotify;
     use std::os::unix::fs::symlink;
     use std::path::PathBuf;
 
@@ -361,6 +362,25 @@ mod tests {
         // sdb was unmounted, so it no longer counts as local.
         assert_eq!(scan("drbd0 sda sdb vda", "sda vda"), ["sdb vda", "vda"]);
         assert_eq!(scan("drbd0 sda sdb sdc vda", "sda sdb sdc vda"), ["vda", "vda"]);
+    }
+
+    #[test]
+    fn scanner_opens_a_free_partition_only_in_its_first_scan() {
+        let (root, mut storage) = (machine(&[]), StorageScanner::default());
+        let partition = root.path().join("dev/sda1");
+        write(partition.clone(), "");
+        write(root.path().join("sys/class/block/sda1/partition"), "1");
+        let opens = inotify::init(inotify::CreateFlags::NONBLOCK | inotify::CreateFlags::CLOEXEC).unwrap();
+        inotify::add_watch(&opens, partition, inotify::WatchFlags::OPEN).unwrap();
+        let mut is_opened_by_scan = |mounts: &str| {
+            write(root.path().join("proc/self/mountinfo"), mounts);
+            storage.scan_root(root.path());
+            assert!(storage.reach().is_some());
+            rustix::io::read(&opens, &mut [0; 256]) != Err(Errno::AGAIN)
+        };
+        let overlay_root = "22 1 0:40 / / rw - overlay overlay rw\n";
+        assert!(is_opened_by_scan(overlay_root));
+        assert!(!is_opened_by_scan(&format!("{overlay_root}23 22 0:41 / /run rw - tmpfs tmpfs rw\n")));
     }
 
     #[test]
