@@ -198,9 +198,13 @@ impl<'c> FileServer<'c> {
 }
 
 impl Drop for FileServer<'_> {
-    /// Prints the logs of the clients and the resources if the test failed.
+    /// Prints the logs of the clients and the resources if the test failed. A client that stalls logs nothing, so this
+    /// also prints the connections, the kernel's timers, and where each client waits.
     fn drop(&mut self) {
-        let script = "tail -n 3 /run/client-*; steadfast logs files | tail -n 60";
+        let script = "tail -n 3 /run/client-*; steadfast logs files | tail -n 60
+                      date; ss -Htnoi 'sport 2049 or dport 2049'; ip neighbour; dmesg | tail -n 20
+                      grep -E 'now at|expires_next' /proc/timer_list
+                      for pid in $(pgrep '^client$'); do head -n 12 /proc/$pid/stack | xargs; done";
         for node in (1..=4).map(|number| self.cluster.node(number)) {
             if std::thread::panicking() && node.host().is_up() {
                 let logs = node.try_sh(&format!("set +e; {script}")).stdout;
