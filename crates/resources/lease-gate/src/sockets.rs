@@ -150,7 +150,7 @@ fn destroy_all(
                 }
                 // The connection has already closed.
                 Err(error) if is_errno(&error, Errno::NOENT) => {}
-                // Before Linux 6.0, the kernel cannot destroy time-wait sockets, which only absorb late packets.
+                // Before Linux 6.0, the kernel cannot destroy time-wait sockets, which deliver no data.
                 Err(error) if is_errno(&error, Errno::OPNOTSUPP) && connection.is_time_wait => continue,
                 Err(error) => return Err(error),
             }
